@@ -238,7 +238,8 @@ impl RemoteArguments {
         }
     }
 
-    fn remote(&self) -> Result<Target, ConnectionError> {
+    /// The remote cluster, with a refreshed profile. Unlike [`Self::find_target`], it never chooses a local member.
+    pub(super) fn remote(&self) -> Result<Target, ConnectionError> {
         let mut addresses = self.server.clone();
         if let Some(servers) =
             variable("SERVER").filter(|_| addresses.is_empty() && self.profile.is_none())

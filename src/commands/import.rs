@@ -45,7 +45,7 @@ pub(super) struct Arguments {
     #[arg(long, display_order = 4)]
     skip_damaged: bool,
 
-    /// Import all jobs again if beanstalkd has changed the binlog since an earlier import into this cluster
+    /// Import the jobs even if an earlier import or move may have brought some of them into this cluster
     #[arg(long, requires = "to", conflicts_with = "data_dir", display_order = 4)]
     allow_duplicates: bool,
 

@@ -1,23 +1,25 @@
 //! `beanpole move`.
 
-use std::io::{self, Write, stdout};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::{Write, stdout};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use clap::Args;
-use tokio::signal::unix::SignalKind;
+use tokio::sync::watch;
 
-use super::connection::{ConnectionArguments, block_on, tls_address};
-use super::exit::{EXIT_FAILED, EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
+use super::connection::{ConnectionArguments, RemoteArguments, block_on, tls_address};
+use super::exit::{EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
+use super::interrupt::{IS_STOPPED, stop_on_signal};
 use super::values::{NEEDLESS_YES_HELP, read_tube};
-use crate::signals::{Signals, is_ignored};
-use beanpole_admin::Client;
+use beanpole_admin::{AtMember, Client};
 use beanpole_protocol::TubeName;
-use beanpole_system::{stderr, task};
+use beanpole_tools::ClientPorts;
 use beanpole_tools::mover::{MoveError, Options, Order, finish_without_source};
-use beanpole_tools::transfer::{Failure, TransferError};
+use beanpole_tools::transfer::{Failure, Routes, TransferError};
 
-/// A signal has asked the move to stop.
-static IS_STOPPED: AtomicBool = AtomicBool::new(false);
+/// How often `--follow` refreshes the members and the certificate of its profile.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Move jobs from one server to another without downtime
 #[derive(Debug, Args)]
@@ -48,7 +50,7 @@ pub(super) struct Arguments {
     #[arg(long)]
     dry_run: bool,
 
-    /// Keep moving the jobs that arrive, until the command is stopped
+    /// Keep moving the jobs that arrive, through any outage, until the command is stopped
     #[arg(long, conflicts_with = "dry_run")]
     follow: bool,
 
@@ -64,10 +66,10 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         keep_files_private();
-        let ConnectionArguments { local, json, remote } = &self.connection;
         if let (Some(name), None) = (&self.resume, &self.from) {
             return self.finish_without_source(name);
         }
+        let ConnectionArguments { local, json, remote } = self.connection;
         let sides = [self.from.as_deref(), self.to.as_deref()];
         let is_plain = |side: &Option<&str>| side.is_some_and(|typed| tls_address(typed).is_none());
         if sides.iter().all(is_plain) && (remote.has_files() || remote.names_remote()) {
@@ -77,15 +79,21 @@ impl Arguments {
         }
         let ports = |side: Option<&str>| match side {
             Some(typed) => remote.client_port(typed).map(|ports| (ports, None)).map_err(usage),
-            None => remote.cluster_ports(local).map(|(ports, member)| (ports, Some(member))),
+            None => remote.cluster_ports(&local).map(|(ports, member)| (ports, Some(member))),
         };
         let ((from, source), (to, member)) = (ports(sides[0])?, ports(sides[1])?);
-        let order = Order { from, to, tubes: &self.tube, is_dry_run: self.dry_run, is_json: *json };
+        let order = Order { from, to, tubes: &self.tube, is_dry_run: self.dry_run, is_json: json };
+        let sides = [
+            Side { typed: self.from, first: order.from.clone() },
+            Side { typed: self.to, first: order.to.clone() },
+        ];
+        let routes = self.follow.then(|| follow_routes(remote, sides)).transpose()?;
         let mut options = Options::default();
+        options.routes = routes.as_ref();
         (options.member, options.follows, options.resumes) =
             (member.as_ref(), self.follow, self.resume.as_deref());
         if !self.dry_run {
-            stop_on_signal().map_err(|error| failed(format!("cannot handle signals: {error}")))?;
+            stop_on_signal("stopping after the jobs in transit")?;
         }
         order.run_with(&options, &mut stdout().lock(), &IS_STOPPED).or_else(fail)?;
         // An operator who empties a cluster must not leave jobs behind that no client can see.
@@ -119,6 +127,49 @@ impl Arguments {
     }
 }
 
+/// The source or the target of a move.
+struct Side {
+    /// Its address. `None` for the cluster of the connection options.
+    typed: Option<String>,
+    /// Its ports when the command began.
+    first: ClientPorts,
+}
+
+impl Side {
+    /// Its current ports, and a member if it is the cluster. `None` if they cannot change, or are unknown now.
+    fn locate(&self, remote: &RemoteArguments) -> Option<(ClientPorts, Option<AtMember>)> {
+        let (_, token) = self.first.tls.as_ref()?;
+        let (ports, member) = match &self.typed {
+            Some(typed) => (remote.client_port(typed).ok()?, None),
+            None => {
+                let cluster = remote.remote().ok()?;
+                (cluster.client_ports().ok()?, Some(cluster.member()))
+            }
+        };
+        // After a new login, the profile may belong to another cluster.
+        let has_same_token = ports.tls.as_ref().is_some_and(|(_, new)| new == token);
+        has_same_token.then_some((ports, member))
+    }
+}
+
+/// Keeps the routes up to date, as an agent does. Waiting for a failure would be too late if all members are replaced.
+fn follow_routes(remote: RemoteArguments, [from, to]: [Side; 2]) -> Step<watch::Receiver<Routes>> {
+    let (sender, routes) = watch::channel(Routes::default());
+    let follow = move || {
+        while !sender.is_closed() {
+            std::thread::sleep(REFRESH_INTERVAL);
+            if let Some((ports, _)) = from.locate(&remote) {
+                sender.send_modify(|it| it.from = Some(ports));
+            }
+            if let Some((ports, member)) = to.locate(&remote) {
+                sender.send_modify(|it| (it.to, it.member) = (Some(ports), member.map(Arc::new)));
+            }
+        }
+    };
+    let started = std::thread::Builder::new().spawn(follow);
+    started.map(|_| routes).map_err(|error| failed(format!("cannot start a thread: {error}")))
+}
+
 fn fail<T>(error: Failure<MoveError>) -> Step<T> {
     Err(match error {
         Failure::Command(MoveError::Server { .. }) => end(
@@ -128,25 +179,4 @@ fn fail<T>(error: Failure<MoveError>) -> Step<T> {
         Failure::Transfer(TransferError::Unreachable(_)) => end(EXIT_NOBODY, error),
         _ => failed(error),
     })
-}
-
-/// Lets the first signal stop the move after the jobs in transit. A second one exits at once, unless it is SIGHUP, which a
-/// terminal that closes may send twice.
-fn stop_on_signal() -> io::Result<()> {
-    let runtime = task::runtime()?;
-    let hangup = Vec::from_iter((!is_ignored(SignalKind::hangup())).then(SignalKind::hangup));
-    let handle = |kinds: &[SignalKind]| task::block_on(&runtime, async { Signals::new(kinds) });
-    let (mut signals, mut hangup) =
-        (handle(&[SignalKind::interrupt(), SignalKind::terminate()])?, handle(&hangup)?);
-    let wait = async move {
-        tokio::select! {
-            () = signals.next() => {}
-            () = hangup.next() => {}
-        }
-        IS_STOPPED.store(true, Ordering::Relaxed);
-        stderr::print("stopping after the jobs in transit\n");
-        signals.next().await;
-        std::process::exit(EXIT_FAILED.into());
-    };
-    std::thread::Builder::new().spawn(move || task::block_on(&runtime, wait)).map(drop)
 }

@@ -104,13 +104,22 @@ fn stats_for_client(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -
     Some([&own[..], line.as_bytes()].concat().into())
 }
 
-/// The marker tube identifies the queue, because `stats` needs a permission that a mover may lack at its target.
+/// The marker tube identifies the queue, because `stats` needs a permission that a mover may lack at its target. It also
+/// tells of staged jobs, which a transfer by puts could bring a second time.
 fn line_for_mover(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -> Option<String> {
-    match (tube.as_str(), context.facts.cluster) {
-        (MOVER_TUBE, Some(id)) => Some(format!("queue: {id:032x}\n")),
-        (MOVER_TUBE, None) => Some(format!("queue: {}\n", context.facts.id)),
-        _ => queue.pool_of_name(tube).map(|pool| format!("pool: {pool}\n")),
+    if tube.as_str() != MOVER_TUBE {
+        return queue.pool_of_name(tube).map(|pool| format!("pool: {pool}\n"));
     }
+    let moves = queue.transfers(context.now).into_iter().filter(|it| !it.is_import());
+    let staged = match moves.max_by_key(|it| it.idle) {
+        Some(idlest) if idlest.is_interrupted() => "staged-move: interrupted\n",
+        Some(_) => "staged-move: running\n",
+        None => "",
+    };
+    Some(match context.facts.cluster {
+        Some(id) => format!("{staged}queue: {id:032x}\n"),
+        None => format!("{staged}queue: {}\n", context.facts.id),
+    })
 }
 
 /// The length of the list that answers `command`, bytes; 0 if no list does.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::transfer::Failure;
+use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
 use beanpole_binlog::LogError;
 use beanpole_client::{ClientError, OptionsError};
 use beanpole_datadir::OpenError;
@@ -49,11 +50,11 @@ pub enum ImportError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The running server refused a command: its reply, which may be followed by the tube.
-    #[error("the server answered {0}. {advice}, then repeat the command within ten minutes", advice = advice(.0))]
+    #[error("the server answered {0}. {advice}, then repeat the command within ten minutes, in this directory", advice = advice(.0))]
     Refused(String),
     /// A job is longer than the running server accepts.
     #[error(
-        "a job exceeds the server's size limit: restart it with a larger -z, and repeat the command"
+        "a job exceeds the server's size limit: restart it with a larger -z, and repeat the command in this directory"
     )]
     TooBig,
     /// The runtime cannot be started.
@@ -102,6 +103,7 @@ impl From<StorageError> for ImportError {
 /// What the operator can do about a refusal.
 fn advice(reply: &str) -> &'static str {
     match reply.split(' ').next() {
+        _ if reply == INTERRUPTED_MOVE => INTERRUPTED_MOVE_ADVICE,
         Some("UNKNOWN_COMMAND" | "NOT_FOUND") => {
             "Grant the permission `put` and, for buried jobs, `work`"
         }

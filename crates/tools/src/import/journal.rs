@@ -34,12 +34,39 @@ fn subject(address: &str, log: &Log, survey: &Survey) -> String {
     format!("to {address} from {bytes} bytes, {records} records, last id {id}")
 }
 
+fn is_other_cluster(old_queue: &str, queue: &str) -> bool {
+    old_queue.len() == CLUSTER_ID_BYTES && old_queue != queue
+}
+
 impl Journal {
     /// Whether the working directory has the journal of this import.
     pub(super) fn exists(address: &str, log: &Log, survey: &Survey) -> bool {
         let line = subject(address, log, survey) + "\n";
         read_small_file(Path::new(JOURNAL), BYTES_MAX)
             .is_ok_and(|file| file.bytes.starts_with(line.as_bytes()))
+    }
+
+    /// The address to which the journal in the working directory has imported the jobs with this name, unless that was
+    /// certainly another cluster.
+    pub(super) fn address_of(jobs: &str, cluster: &str) -> Option<String> {
+        let file = read_small_file(Path::new(JOURNAL), BYTES_MAX).ok()?;
+        let lines = Vec::from_iter(str::from_utf8(&file.bytes).ok()?.lines());
+        let [subject, _done, _time, old_jobs, old_queue] = lines[..] else { return None };
+        let (address, _) = subject.strip_prefix("to ")?.split_once(" from ")?;
+        (old_jobs == jobs && !is_other_cluster(old_queue, cluster)).then(|| address.to_owned())
+    }
+
+    /// Tells the operator that only this file makes a repetition safe.
+    pub(super) fn how_to_repeat(exists: bool) -> String {
+        let path = std::path::absolute(JOURNAL).unwrap_or_else(|_| JOURNAL.into());
+        let mut text = format!(
+            "If it fails, repeat it unchanged, within ten minutes and in this directory: only {} has its progress.",
+            path.display()
+        );
+        if !exists {
+            text += " It starts with the first job, so any that an import has brought from elsewhere arrive twice.";
+        }
+        text
     }
 
     /// Reads the file, or begins anew if there is none.
@@ -65,9 +92,8 @@ impl Journal {
             return Err(ImportError::OtherJournal);
         };
         let ([jobs, queue], old_jobs, old_queue) = (&journal.ids, lines.next(), lines.next());
-        let is_other_cluster =
-            old_queue.is_some_and(|it| it.len() == CLUSTER_ID_BYTES && it != queue);
-        if done > 0 && (is_other_cluster || old_jobs.is_some_and(|it| it != jobs)) {
+        let has_other_target = old_queue.is_some_and(|old| is_other_cluster(old, queue));
+        if done > 0 && (has_other_target || old_jobs.is_some_and(|it| it != jobs)) {
             return Err(ImportError::OtherJournal);
         }
         if done > 0 && old_queue != Some(queue) {

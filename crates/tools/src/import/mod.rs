@@ -36,7 +36,9 @@ use self::journal::Journal;
 use self::progress::Progress;
 use self::summary::Summary;
 use crate::plain::ClientPorts;
-use crate::transfer::{Failure, Report, Target, TransferError, announce_at_least_once, warn};
+use crate::transfer::{
+    Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, warn,
+};
 
 /// An import with all its options.
 pub struct Order<'a> {
@@ -61,7 +63,7 @@ pub struct Options<'a> {
     /// A member of the running queue. With it, jobs are imported exactly once if its level and the caller's permissions
     /// allow that.
     pub member: Option<&'a AtMember>,
-    /// Import a binlog that has changed since an earlier import.
+    /// Import a binlog although an earlier import or move may have brought some of its jobs.
     pub allows_duplicates: bool,
 }
 
@@ -141,19 +143,28 @@ impl Order<'_> {
     ) -> Result<(), Failure<ImportError>> {
         let ports = self.to.as_ref().expect("the command line has a directory or a queue");
         let is_stopped = AtomicBool::new(false);
+        let control = Control::new(&is_stopped);
+        if !self.is_json {
+            writeln!(out, "{NEW_IDS}").map_err(ImportError::Print)?;
+        }
+        let has_journal = Journal::exists(&ports.name, log, survey);
         // The target does not know how far an import has come that began before its upgrade.
-        let is_resumed = options.member.is_some() && Journal::exists(&ports.name, log, survey);
-        let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &is_stopped)?
-        else {
+        let is_resumed = options.member.is_some() && has_journal;
+        let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &control)? else {
             match is_resumed {
                 true => warn(
                     "this continues the at-least-once import whose progress is in the file beanpole-import",
                 ),
-                false => announce_at_least_once(options.member.is_some(), self.is_json, out)
-                    .map_err(ImportError::Print)?,
+                false => announce_at_least_once(
+                    options.member.is_some(),
+                    &Journal::how_to_repeat(has_journal),
+                    self.is_json,
+                    out,
+                )
+                .map_err(ImportError::Print)?,
             }
             progress.begin("importing");
-            let count = server::put(ports, log, survey, summary, clock)?;
+            let count = server::put(ports, log, survey, summary, options.allows_duplicates, clock)?;
             progress.end();
             return self.print(
                 out,

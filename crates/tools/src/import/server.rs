@@ -17,6 +17,7 @@ use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
 use crate::plain::{ClientPorts, Fields};
+use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
@@ -31,6 +32,7 @@ pub(super) fn put(
     log: &Log,
     survey: &Survey,
     summary: &Summary,
+    allows_duplicates: bool,
     clock: &Arc<dyn Clock>,
 ) -> Result<u64, ImportError> {
     let runtime = task::runtime();
@@ -41,7 +43,10 @@ pub(super) fn put(
         let mut target =
             Target { session: client.session().await?, used: None, clock: clock.as_ref() };
         target.declare_mover().await?;
-        let ids = [summary.transfer_name(), target.queue_id().await?];
+        if !allows_duplicates {
+            target.require_no_interrupted_move().await?;
+        }
+        let ids = [summary.transfer_name(), target.marker().await?.text("queue").to_owned()];
         let mut journal = Journal::open((&ports.name, ids), log, survey, Arc::clone(clock))?;
         for (tube, tally) in &summary.tubes {
             target.use_tube(tube).await?;
@@ -118,10 +123,23 @@ impl Target<'_> {
         Err(ImportError::Refused(format!("{reply} (job {id} in tube {tube} is not buried yet)")))
     }
 
-    /// Empty for a release that reveals none.
-    async fn queue_id(&self) -> Result<String, ImportError> {
+    /// What the target tells a mover about itself. Old releases tell nothing.
+    async fn marker(&self) -> Result<Fields, ImportError> {
         let reply = self.request(Command::StatsTube(probe::marker())).await?.await?;
-        Ok(Fields::read(&String::from_utf8_lossy(&reply)).text("queue").to_owned())
+        Ok(Fields::read(&String::from_utf8_lossy(&reply)))
+    }
+
+    async fn require_no_interrupted_move(&self) -> Result<(), ImportError> {
+        for _ in 0..LOOKS_MAX {
+            match StagedMove::read(&self.marker().await?) {
+                None => break,
+                Some(StagedMove::Running) => tokio::time::sleep(LOOK_PAUSE).await,
+                Some(StagedMove::Interrupted) => {
+                    return Err(ImportError::Refused(INTERRUPTED_MOVE.to_owned()));
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn declare_mover(&self) -> Result<(), ImportError> {

@@ -9,8 +9,12 @@ use roaring::RoaringTreemap;
 
 use super::error::ImportError;
 use super::jobs::delay_of;
+use super::journal::Journal;
 use super::summary::Summary;
-use crate::transfer::{self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError};
+use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
+use crate::transfer::{
+    self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError, listed,
+};
 use beanpole_binlog::{Job, Log, State, Survey};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
@@ -26,9 +30,9 @@ pub(super) fn import(
     report: &mut Report,
 ) -> Result<u64, Failure<ImportError>> {
     let (name, sample) = (summary.transfer_name(), summary.sample());
-    let related = target.related(&sample)?;
-    if !allows_duplicates && !related.is_empty() && !related.contains(&name) {
-        return Err(TransferError::Changed.into());
+    if !allows_duplicates {
+        require_no_other_import(target, &name, &sample)?;
+        require_no_move(target, log, survey)?;
     }
     let mut transfer = target.open(&name, source, "", &sample)?;
     transfer.discard_all()?;
@@ -63,6 +67,50 @@ pub(super) fn import(
     }
     importer.send(&batch)?;
     Ok(earlier.len())
+}
+
+/// Fails if an import whose progress is unknown may have brought jobs of this binlog.
+fn require_no_other_import(
+    target: &Target<'_>,
+    name: &str,
+    sample: &[u64],
+) -> Result<(), TransferError> {
+    let related = target.related(sample)?;
+    if !related.is_empty() && !related.iter().any(|it| it == name) {
+        return Err(TransferError::Changed);
+    }
+    match Journal::address_of(name, &target.cluster_id()?) {
+        Some(address) => Err(TransferError::BegunAtAddress(address)),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the binlog has [unconfirmed] jobs. Skipping them could lose a job, because another server can have one with the
+/// same id and body.
+fn require_no_move(
+    target: &Target<'_>,
+    log: &Log,
+    survey: &Survey,
+) -> Result<(), Failure<ImportError>> {
+    // In this order, no job is missed that is published in between.
+    let (staged, published) = (unconfirmed::staged(target)?, unconfirmed::open_receipts(target)?);
+    if staged.is_empty() && published.is_empty() {
+        return Ok(());
+    }
+    let (mut staged_ids, mut published_ids) = (Vec::new(), Vec::new());
+    for job in log.jobs(survey, true) {
+        let job = job.map_err(ImportError::from)?;
+        let fingerprint = fingerprint(job.facts.id, hash_of(&job.body));
+        staged_ids.extend(staged.contains(&fingerprint).then_some(job.facts.id));
+        published_ids.extend(published.contains(&fingerprint).then_some(job.facts.id));
+    }
+    if !staged_ids.is_empty() {
+        return Err(TransferError::StagedByMove(listed(staged_ids)).into());
+    }
+    if !published_ids.is_empty() {
+        return Err(TransferError::DeliveredByMove(listed(published_ids)).into());
+    }
+    Ok(())
 }
 
 struct Importer<'a> {

@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::transfer::Failure;
+use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
 use beanpole_protocol::CommandName;
 
 /// The result of work at both ends.
@@ -49,6 +50,26 @@ pub enum MoveError {
     Print(#[from] io::Error),
 }
 
+impl MoveError {
+    /// Whether the cause can pass while the command waits.
+    pub(super) fn is_temporary(&self) -> bool {
+        let Self::Refused { reply, .. } = self else { return matches!(self, Self::Server { .. }) };
+        ["DRAINING", "INTERNAL_ERROR", "OUT_OF_MEMORY", INTERRUPTED_MOVE]
+            .iter()
+            .any(|it| reply.starts_with(it))
+    }
+
+    /// The error without the advice to repeat the command.
+    pub(super) fn without_advice(&self) -> String {
+        match self {
+            Self::Refused { address, command, reply } => {
+                format!("{address} answers {reply} to `{command}`")
+            }
+            error => error.to_string(),
+        }
+    }
+}
+
 impl From<MoveError> for Failure<MoveError> {
     fn from(error: MoveError) -> Self {
         Self::Command(error)
@@ -58,6 +79,7 @@ impl From<MoveError> for Failure<MoveError> {
 /// What the operator can do about a refusal.
 fn advice(command: CommandName, reply: &str) -> &'static str {
     match (command, reply.split(' ').next().unwrap_or_default()) {
+        _ if reply == INTERRUPTED_MOVE => INTERRUPTED_MOVE_ADVICE,
         _ if reply.starts_with("an incomplete body") => {
             "A crash of beanstalkd has damaged that job. Send it `delete` with the job's id"
         }

@@ -3,46 +3,49 @@
 //! The `source` is asked through the client protocol (`server`), so it may be a beanstalkd. Jobs are `staged` at a target
 //! that takes an operator's requests. Any other target gets them as puts (`reserving`).
 
+mod backoff;
+mod ends;
 mod error;
 mod oversized;
 pub(crate) mod probe;
 mod reserving;
-mod same_queue;
+mod scan;
 mod server;
 mod source;
 mod staged;
+mod without_source;
 
-use std::io::{ErrorKind, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::Write;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde_json::json;
+use tokio::sync::watch;
 
+use self::backoff::Backoff;
+use self::ends::Ends;
 pub use self::error::MoveError;
 use self::error::Outcome;
 use self::oversized::SizeCheck;
-use self::same_queue::is_same_queue;
-use self::server::Server;
-use self::source::Source;
-use self::staged::recognition::{Relation, relation};
-use self::staged::{Staged, leftovers};
+use self::source::Census;
+use self::staged::Staged;
+pub use self::without_source::finish_without_source;
 use crate::plain::ClientPorts;
 use crate::transfer::{
-    Failure, Patience, Report, Target, TransferError, announce_at_least_once, warn,
+    Control, Failure, NEW_IDS, Patience, Report, Routes, Target, TransferError,
+    announce_at_least_once, warn,
 };
 use beanpole_admin::AtMember;
-use beanpole_protocol::admin::{StagingJob, TransferStatus};
-use beanpole_protocol::{Command, CommandName, TubeName};
+use beanpole_protocol::TubeName;
 use beanpole_system::clock::since_boot;
 
-/// How long a source that is said to be gone gets to answer.
-const SOURCE_CHECK_LIMIT: Duration = Duration::from_secs(2);
+/// For a move by puts. The target remembers their keys for ten minutes, but a worker at the source knows nothing of them.
+const HOW_TO_REPEAT: &str = "If it fails, keep workers away from the source, and repeat it within ten minutes, with the same --to.";
 
-/// The pause after a pass that has moved nothing. With many tubes, it is so many times as long as counting their jobs.
-const IDLE_PAUSE: Duration = Duration::from_millis(100);
-const IDLE_PAUSE_FACTOR: u32 = 10;
+/// The pause after a pass that has moved nothing. It grows with the time that counting the jobs of many tubes takes.
+const IDLE_BACKOFF: Backoff = Backoff::new(10, Duration::from_millis(100), Duration::from_secs(3));
 
-/// The most consecutive passes of that kind while workers hold staged jobs, or take every job first.
+/// The most consecutive passes without a moved job while workers hold staged jobs, or take every job first.
 const IDLE_PASSES_MAX: u32 = 100;
 
 /// A move with all its options.
@@ -65,10 +68,12 @@ pub struct Order<'a> {
 pub struct Options<'a> {
     /// A member of the target. With it, jobs are moved exactly once if its level and the caller's permissions allow that.
     pub member: Option<&'a AtMember>,
-    /// Keep moving the jobs that arrive, until the command is stopped.
+    /// Keep moving the jobs that arrive, until the command is stopped. It waits for the end of any outage.
     pub follows: bool,
     /// The name of an interrupted transfer from the same source, in case that is not recognized.
     pub resumes: Option<&'a str>,
+    /// Where to reconnect after a failure, if the caller keeps track of changing members and certificates.
+    pub routes: Option<&'a watch::Receiver<Routes>>,
 }
 
 impl Order<'_> {
@@ -101,58 +106,57 @@ impl Order<'_> {
         out: &mut dyn Write,
         is_stopped: &AtomicBool,
     ) -> Result<(), Failure<MoveError>> {
-        let (mut from, mut to) = self.connect()?;
-        let target = Target::find(options.member, is_stopped)?;
+        let mut control = Control::new(is_stopped);
+        (control.follows, control.routes) = (options.follows, options.routes);
+        let control = &control;
+        let mut ends = Ends::connect(&self.from, &self.to, &control.watchdog)?;
+        if options.follows {
+            control.watchdog.start().map_err(MoveError::Print)?;
+        }
+        let target = Target::find(options.member, control)?;
+        target.iter().try_for_each(|target| ends.require_other_cluster(target))?;
         if let Some(name) = options.resumes {
             target.as_ref().ok_or(TransferError::Unsupported)?.transfer_named(name)?;
         }
         if target.is_none() {
-            announce_at_least_once(options.member.is_some(), self.is_json, out)
+            announce_at_least_once(options.member.is_some(), HOW_TO_REPEAT, self.is_json, out)
                 .map_err(MoveError::Print)?;
         }
         if !self.is_json {
-            writeln!(out, "Jobs get new ids, and their ages and counters are reset.")
-                .map_err(MoveError::Print)?;
+            writeln!(out, "{NEW_IDS}").map_err(MoveError::Print)?;
         }
-        from.warn_of_unknown_tubes(self.tubes)?;
+        ends.from.warn_of_unknown_tubes(self.tubes)?;
         if self.is_dry_run {
-            return self.rehearse((&mut from, &mut to), target.as_ref(), out);
+            return self.rehearse(&mut ends, target.as_ref(), out);
         }
         let staged = target
             .as_ref()
-            .map(|target| Staged::open(target, &from, self.tubes, is_stopped))
+            .map(|target| Staged::open(target, &ends.from, self.tubes, control))
             .transpose()?;
         let mut run = Run {
             order: self,
-            options,
-            from,
-            to,
+            resumes: options.resumes,
+            control,
+            ends,
             staged,
             report: Report::new("moved"),
-            is_stopped,
+            outage: None,
+            has_broken_batch: false,
         };
         run.move_through_outages(out)?;
         Ok(run.staged.iter().try_for_each(Staged::finish)?)
     }
 
-    fn connect(&self) -> Result<(Source, Server), MoveError> {
-        let (mut from, mut to) = (Server::connect(&self.from)?, Server::connect(&self.to)?);
-        // Fails for a client without `look`, before anything else does.
-        from.fields(&Command::Stats)?;
-        if self.from.name == self.to.name || is_same_queue(&mut from, &mut to)? {
-            return Err(MoveError::Same);
-        }
-        Ok((Source::new(from)?, to))
-    }
-
     /// Counts the jobs that the target would accept, and finds those that are too big for it.
     fn rehearse(
         &self,
-        (from, to): (&mut Source, &mut Server),
+        Ends { from, to, .. }: &mut Ends,
         target: Option<&Target<'_>>,
         out: &mut dyn Write,
     ) -> Outcome<()> {
-        let ((counts, reserved), tubes) = (from.counts(self.tubes)?, from.tubes(self.tubes)?);
+        let Census { counts, reserved, paused } = from.census(self.tubes)?;
+        let tubes = from.tubes(self.tubes)?;
+        Report::new("moved").paused(&paused);
         if let Some(target) = target {
             let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
             used.dedup();
@@ -179,96 +183,74 @@ impl Order<'_> {
     }
 }
 
-/// Ends an interrupted transfer whose source no longer exists, and returns how many jobs that has published.
-///
-/// # Errors
-///
-/// [`TransferError`].
-pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, TransferError> {
-    let is_stopped = AtomicBool::new(false);
-    let target = Target::find(Some(member), &is_stopped)?.ok_or(TransferError::Unsupported)?;
-    let status = target.transfer_named(name)?;
-    require_gone(&status, &target.staged_jobs(name)?)?;
-    let (mut transfer, mut report) =
-        (target.open(name, &status.source, &status.host, &[])?, Report::new("moved"));
-    let jobs = transfer.staged_jobs()?;
-    if status.is_import() {
-        // The binlog may turn up again.
-        let numbers = Vec::from_iter(jobs.iter().map(|job| job.id));
-        return transfer.publish_and_record(&numbers).map(|()| numbers.len() as u64);
-    }
-    leftovers::publish_missing(&mut transfer, jobs, &[], &mut report)?;
-    Ok(report.total())
-}
-
-/// Fails if the server at the address of a transfer may be its source.
-fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), TransferError> {
-    let address = &transfer.source;
-    let with_tls = address.strip_prefix("tls:").filter(|rest| rest.contains(':'));
-    let ports = ClientPorts::plain(with_tls.unwrap_or(address));
-    let Ok(server) = Server::connect_within(&ports, SOURCE_CHECK_LIMIT) else { return Ok(()) };
-    if with_tls.is_some() {
-        return Err(TransferError::SourceExists(address.clone()));
-    }
-    match Source::new(server).and_then(|mut it| relation(&mut it, transfer, jobs)) {
-        Ok(Relation::Unrelated) => Ok(()),
-        // A proxy without its server closes the connection. A frozen server keeps it open.
-        Err(MoveError::Server { source, .. }) if source.kind() != ErrorKind::TimedOut => Ok(()),
-        // The source needed no token, so this is another server, such as an agent that has taken over its port.
-        Err(MoveError::Refused { command: CommandName::Stats, .. }) => Ok(()),
-        _ => Err(TransferError::SourceExists(address.clone())),
-    }
-}
-
 /// A move in progress.
 struct Run<'a> {
     order: &'a Order<'a>,
-    options: &'a Options<'a>,
-    from: Source,
-    to: Server,
+    resumes: Option<&'a str>,
+    control: &'a Control<'a>,
+    ends: Ends,
     staged: Option<Staged<'a>>,
     report: Report,
-    is_stopped: &'a AtomicBool,
+    /// Set from a failure until the move has advanced again.
+    outage: Option<Patience<'a>>,
+    /// A move by puts has failed with jobs in transit. Each further attempt could duplicate them, and counts as a reservation, so
+    /// even `--follow` does not wait that out.
+    has_broken_batch: bool,
 }
 
 impl Run<'_> {
     fn move_through_outages(&mut self, out: &mut dyn Write) -> Outcome<()> {
-        let mut outage = None;
         loop {
-            let mut has_advanced = false;
-            // The address may lead to another server by now, even to the target.
-            let connected = if outage.is_some() {
-                self.order.connect().map(|ends| (self.from, self.to) = ends)
-            } else {
-                Ok(())
-            };
             let before = self.report.total();
-            let error = match connected
-                .map_err(Failure::from)
-                .and_then(|()| self.move_all(&mut has_advanced, out))
-            {
-                Err(Failure::Command(error)) if self.outlasts(&error) => error,
-                outcome => return outcome,
-            };
-            if has_advanced || self.report.total() > before {
-                outage = None;
+            let connected = if self.outage.is_some() { self.reconnect() } else { Ok(()) };
+            let outcome = connected.and_then(|()| self.move_all()).and_then(|()| self.sum_up(out));
+            if self.report.total() > before {
+                self.outage = None;
             }
-            if outage.is_none() && self.staged.is_none() {
-                warn(&format!(
-                    "{error}. Going on at another member. The jobs in transit may arrive twice, or become ready"
-                ));
-            }
-            if !outage
-                .get_or_insert_with(|| Patience::new(self.is_stopped))
-                .waits(&error.to_string())
-            {
-                return Err(error.into());
+            match (outcome, &mut self.staged) {
+                (Err(Failure::Command(error)), _) => self.wait_out(error)?,
+                (Err(Failure::Transfer(TransferError::Fenced)), Some(staged)) => {
+                    staged.reopen_after_restore(&self.ends.from, self.order.tubes)?;
+                    // The fence may hide a failure that has left replies unread.
+                    self.outage = Some(Patience::new(self.control));
+                }
+                (outcome, _) => return outcome,
             }
         }
     }
 
+    /// An address may lead to another server by now, even to the target.
+    fn reconnect(&mut self) -> Outcome<()> {
+        let from = self.control.route(|it| &it.from).unwrap_or_else(|| self.order.from.clone());
+        self.ends = Ends::connect(&from, &self.target_ports(), &self.control.watchdog)?;
+        self.staged.iter().try_for_each(|staged| self.ends.require_other_cluster(staged.target))
+    }
+
+    fn target_ports(&self) -> ClientPorts {
+        self.control.route(|it| &it.to).unwrap_or_else(|| self.order.to.clone())
+    }
+
+    /// Pauses before the next attempt, or returns the error if that ends the move.
+    fn wait_out(&mut self, error: MoveError) -> Result<(), MoveError> {
+        if !self.outlasts(&error) {
+            return Err(error);
+        }
+        let cause = error.without_advice();
+        if self.outage.is_none() && self.has_broken_batch {
+            warn(&format!(
+                "{cause}. Going on at another member. The jobs in transit may arrive twice, or become ready"
+            ));
+        }
+        let outage = self.outage.get_or_insert_with(|| Patience::new(self.control));
+        outage.is_endless &= !self.has_broken_batch;
+        if outage.waits(&cause) { Ok(()) } else { Err(error) }
+    }
+
     /// Whether the move goes on with new connections.
     fn outlasts(&self, error: &MoveError) -> bool {
+        if self.control.follows && !self.has_broken_batch {
+            return error.is_temporary();
+        }
         let MoveError::Server { address, .. } = error else { return false };
         let has_other_member =
             |ports: &ClientPorts| ports.name == *address && ports.addresses.len() > 1;
@@ -277,45 +259,55 @@ impl Run<'_> {
             || has_other_member(&self.order.to)
     }
 
-    /// Moves jobs until a pass finds none, because clients may put more meanwhile. Sets `has_advanced` after a whole pass.
-    fn move_all(&mut self, has_advanced: &mut bool, out: &mut dyn Write) -> Outcome<()> {
-        let Self { order, options, from, to, staged, report, is_stopped } = self;
+    /// Moves jobs until a pass finds none, because clients may put more meanwhile.
+    fn move_all(&mut self) -> Outcome<()> {
+        let Self { order, resumes, control, ends, staged, report, outage, has_broken_batch } = self;
+        let Ends { from, to, .. } = ends;
         match staged {
-            Some(staged) => staged.resume((from, report), order.tubes, options.resumes)?,
-            None => to.declare_mover()?,
+            Some(staged) => staged.resume((from, report), order.tubes, *resumes)?,
+            None => to.declare_mover().and_then(|()| to.require_no_interrupted_move())?,
         }
-        let mut idle_passes = 0;
-        while !is_stopped.load(Ordering::Relaxed) {
-            let (began, counts, before) =
-                (since_boot(), from.counts(order.tubes)?.0, report.total());
-            let pause = IDLE_PAUSE.max(since_boot().saturating_sub(began) * IDLE_PAUSE_FACTOR);
+        let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
+        loop {
+            if let Some(staged) = staged {
+                staged.settle_leftovers((from, report), order.tubes)?;
+            }
+            if control.is_stopped() {
+                return Ok(());
+            }
+            let (began, before) = (since_boot(), report.total());
+            let Census { counts, paused, .. } = from.census(order.tubes)?;
+            let pause = backoff.pause_after(since_boot().saturating_sub(began));
+            report.paused(&paused);
             report.expect(counts.values().sum());
             let (may_find_more, busy) = match staged {
                 Some(staged) => (staged.pass(from, report, &counts)?, None),
-                None => (false, reserving::pass((from, to), report, &counts, is_stopped)?),
+                None => (
+                    false,
+                    reserving::pass((from, to), report, &counts, control, has_broken_batch)?,
+                ),
             };
-            *has_advanced = true;
+            (*outage, *has_broken_batch) = (None, false);
             if report.total() > before {
                 idle_passes = 0;
-            } else if options.follows || may_find_more && idle_passes < IDLE_PASSES_MAX {
+            } else if control.follows || may_find_more && idle_passes < IDLE_PASSES_MAX {
                 idle_passes = idle_passes.saturating_add(1);
                 std::thread::sleep(pause);
             } else {
-                busy.map_or(Ok(()), Err)?;
-                break;
+                return busy.map_or(Ok(()), |refusal| Err(refusal.into()));
             }
         }
-        self.sum_up(out)
     }
 
     fn sum_up(&mut self, out: &mut dyn Write) -> Outcome<()> {
-        if self.order.tubes.is_empty() && !self.is_stopped.load(Ordering::Relaxed) {
-            self.from.warn_of_hidden_jobs()?;
+        if self.order.tubes.is_empty() && !self.control.is_stopped() {
+            self.ends.from.warn_of_hidden_jobs()?;
         }
         self.staged.iter().try_for_each(Staged::warn_of_others)?;
-        let ((left, reserved), jobs) = (self.from.counts(self.order.tubes)?, self.report.total());
+        let Census { counts: left, reserved, .. } = self.ends.from.census(self.order.tubes)?;
+        let jobs = self.report.total();
         let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": false});
-        let table = self.report.summary(&left, &self.order.to, &mut result);
+        let table = self.report.summary(&left, &self.target_ports(), &mut result);
         let others = match left.values().sum::<u64>() {
             0 => String::new(),
             others => format!(" Other jobs that are still at the source: {others}."),

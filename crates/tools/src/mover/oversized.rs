@@ -3,21 +3,17 @@
 //! The protocol cannot list jobs, so this scans the ids around those that `peek` commands reveal.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::ops::Range;
+
+use roaring::RoaringTreemap;
 
 use super::error::MoveError;
+use super::scan::{GAP_MAX, Scan, places};
 use super::server::Server;
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::stderr;
 
-/// How many ids are asked for at once.
-const IDS_MAX: usize = 256;
-
 /// The most bytes of bodies that are asked for at once.
 const BODIES_BYTES_MAX: u64 = 16 << 20;
-
-/// The search in one direction ends after this many consecutive batches of ids without a job.
-const EMPTY_BATCHES_MAX: u32 = 400;
 
 /// The most oversized jobs that are named.
 const NAMED_MAX: usize = 20;
@@ -45,13 +41,6 @@ pub(super) struct SizeCheck {
     peeks_max: usize,
 }
 
-/// The unchecked ids between two known jobs, and how many more empty batches each end may yield.
-struct Span {
-    ids: Range<u64>,
-    upward_left: u32,
-    downward_left: u32,
-}
-
 impl SizeCheck {
     /// Checks the unreserved jobs of `tubes`, of which there are `jobs`.
     pub(super) fn run(
@@ -74,22 +63,18 @@ impl SizeCheck {
         let peeks_max = (BODIES_BYTES_MAX / source_limit).max(1) as usize;
         let mut check = Self { limit, unchecked: jobs, peeks_max, ..Self::default() };
         let names: BTreeSet<&str> = tubes.iter().map(TubeName::as_str).collect();
-        let mut spans = Span::around(&heads(from, tubes)?);
-        // All spans advance together, because the missing jobs may be in any of them.
-        while let Some(mut span) = spans.pop_front().filter(|_| check.unchecked > 0) {
-            if span.upward_left > 0 {
-                let ids: Vec<u64> = span.ids.by_ref().take(IDS_MAX).collect();
-                let has_jobs = check.scan(from, &names, &ids)?;
-                span.upward_left = if has_jobs { EMPTY_BATCHES_MAX } else { span.upward_left - 1 };
+        let heads = heads(from, tubes)?;
+        let mut scans = VecDeque::from_iter(heads.iter().flat_map(|id| Scan::around(*id, GAP_MAX)));
+        let mut tried = RoaringTreemap::new();
+        // All scans advance together, because any of them may find the missing jobs.
+        while let Some(mut scan) = scans.pop_front().filter(|_| check.unchecked > 0) {
+            let ids = Vec::from_iter(scan.next_ids().filter(|id| tried.insert(*id)));
+            if check.scan(from, &names, &ids)? {
+                scan.credit = GAP_MAX;
             }
-            if span.downward_left > 0 {
-                let ids: Vec<u64> = span.ids.by_ref().rev().take(IDS_MAX).collect();
-                let has_jobs = check.scan(from, &names, &ids)?;
-                span.downward_left =
-                    if has_jobs { EMPTY_BATCHES_MAX } else { span.downward_left - 1 };
-            }
-            if !span.ids.is_empty() && span.upward_left + span.downward_left > 0 {
-                spans.push_back(span);
+            // Otherwise its credit is spent, or another scan is ahead of it.
+            if !ids.is_empty() {
+                scans.push_back(scan);
             }
         }
         Ok(check)
@@ -103,9 +88,9 @@ impl SizeCheck {
         ids: &[u64],
     ) -> Result<bool, MoveError> {
         let mut jobs = Vec::new();
-        for (id, stats) in ids.iter().zip(from.job_stats(ids)?) {
-            if tubes.contains(stats.text("tube")) && stats.text("state") != "reserved" {
-                jobs.push((*id, stats.text("tube").to_owned()));
+        for ((tube, _), (_, id)) in places(from, ids)? {
+            if tubes.contains(tube.as_str()) {
+                jobs.push((id, tube.to_string()));
             }
         }
         jobs.chunks(self.peeks_max).try_for_each(|jobs| self.measure(from, jobs))?;
@@ -157,20 +142,6 @@ impl SizeCheck {
         (count + unchecked > 0).then(|| {
             serde_json::json!({"limit": limit, "jobs": count, "first": first, "unchecked": unchecked})
         })
-    }
-}
-
-impl Span {
-    /// The spans below, between and above the ids of known jobs.
-    fn around(heads: &BTreeSet<u64>) -> VecDeque<Self> {
-        let starts = std::iter::once(None).chain(heads.iter().copied().map(Some));
-        let ends = heads.iter().copied().map(Some).chain([None]);
-        let span = |(start, end): (Option<u64>, Option<u64>)| Self {
-            ids: start.unwrap_or(1)..end.unwrap_or(u64::MAX),
-            upward_left: start.map_or(0, |_| EMPTY_BATCHES_MAX),
-            downward_left: end.map_or(0, |_| EMPTY_BATCHES_MAX),
-        };
-        starts.zip(ends).map(span).collect()
     }
 }
 

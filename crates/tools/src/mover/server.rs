@@ -7,6 +7,8 @@ use bytes::BytesMut;
 use super::error::MoveError;
 use super::probe;
 use crate::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
+use crate::transfer::Watchdog;
+use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
 use beanpole_protocol::{Command, CommandName, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
@@ -14,14 +16,15 @@ const REPLY_LIMIT: Duration = Duration::from_secs(30);
 
 /// A connection that asks.
 pub(super) struct Server {
-    address: String,
-    has_tls: bool,
+    ports: ClientPorts,
     connection: Connection,
+    watchdog: Watchdog,
 }
 
 impl Server {
-    pub(super) fn connect(ports: &ClientPorts) -> Result<Self, MoveError> {
-        Self::connect_within(ports, REPLY_LIMIT)
+    pub(super) fn connect(ports: &ClientPorts, watchdog: &Watchdog) -> Result<Self, MoveError> {
+        let server = watchdog.wait_for(&ports.name, || Self::connect_within(ports, REPLY_LIMIT))?;
+        Ok(Self { watchdog: watchdog.clone(), ..server })
     }
 
     /// The limit applies to connecting, and to each reply.
@@ -29,12 +32,16 @@ impl Server {
         let address = &ports.name;
         let connection = Connection::open(ports, limit)
             .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
-        Ok(Self { address: address.to_owned(), has_tls: ports.tls.is_some(), connection })
+        Ok(Self { ports: ports.clone(), connection, watchdog: Watchdog::default() })
+    }
+
+    pub(super) fn ports(&self) -> &ClientPorts {
+        &self.ports
     }
 
     /// Its address as `--from` takes it.
     pub(super) fn typed_address(&self) -> String {
-        format!("{}{}", if self.has_tls { "tls:" } else { "" }, self.address)
+        format!("{}{}", if self.ports.tls.is_some() { "tls:" } else { "" }, self.ports.name)
     }
 
     /// Sends a command and waits for the reply.
@@ -45,8 +52,10 @@ impl Server {
 
     /// Sends commands together and waits for all replies.
     pub(super) fn ask_all(&mut self, commands: &[Command]) -> Result<Vec<Reply>, MoveError> {
-        self.connection.ask_all(commands).map_err(|source| {
-            let address = self.address.clone();
+        let replies =
+            self.watchdog.wait_for(&self.ports.name, || self.connection.ask_all(commands));
+        replies.map_err(|source| {
+            let address = self.ports.name.clone();
             // A new connection would get the same reply.
             match source.downcast::<DamagedJob>() {
                 Ok(job) => MoveError::Refused {
@@ -74,6 +83,30 @@ impl Server {
         match &self.ask_all(&commands)?[0] {
             Reply::Watching(_) | Reply::UnknownCommand => Ok(()),
             reply => Err(self.refused(&commands[0], reply)),
+        }
+    }
+
+    /// Fails if an interrupted move has staged jobs here, which puts could bring again.
+    pub(super) fn require_no_interrupted_move(&mut self) -> Result<(), MoveError> {
+        let command = Command::StatsTube(probe::marker());
+        for _ in 0..LOOKS_MAX {
+            match self.permitted_fields(&command)?.as_ref().and_then(StagedMove::read) {
+                None => break,
+                Some(StagedMove::Running) => std::thread::sleep(LOOK_PAUSE),
+                Some(StagedMove::Interrupted) => {
+                    let (address, reply) = (self.ports.name.clone(), INTERRUPTED_MOVE.to_owned());
+                    return Err(MoveError::Refused { address, command: command.name(), reply });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails as a put would if the server is known to be draining.
+    pub(super) fn require_not_draining(&mut self) -> Result<(), MoveError> {
+        match self.permitted_field(&Command::Stats, "draining")?.as_deref() {
+            Some("true") => Err(self.refused(&probe::job(), &Reply::Draining)),
+            _ => Ok(()),
         }
     }
 
@@ -201,7 +234,7 @@ impl Server {
         let mut line = BytesMut::new();
         reply.encode_line(&mut line);
         MoveError::Refused {
-            address: self.address.clone(),
+            address: self.ports.name.clone(),
             command: command.name(),
             reply: String::from_utf8_lossy(line.trim_ascii_end()).into_owned(),
         }

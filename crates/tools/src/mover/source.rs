@@ -2,7 +2,7 @@
 //!
 //! Servers answer `NOT_FOUND` when a permission is missing, so that reply never proves that a job is gone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest, Sha256};
 
@@ -19,6 +19,19 @@ pub(super) const ATTEMPTS_MAX: usize = 16;
 
 /// How many tubes are asked for at once.
 const TUBES_MAX: usize = 256;
+
+/// The length of a move's own pauses. Workers wait at most this long for a command that has died.
+pub(super) const PAUSE_SECONDS: u32 = 5;
+
+/// What the chosen tubes have.
+#[derive(Default)]
+pub(super) struct Census {
+    /// The jobs that can be moved.
+    pub(super) counts: Counts,
+    pub(super) reserved: u64,
+    /// The tubes that are paused for longer than a move would do it, with the seconds that are left.
+    pub(super) paused: BTreeMap<TubeName, u64>,
+}
 
 /// A connection to the source.
 pub(super) struct Source {
@@ -78,19 +91,21 @@ impl Source {
         Ok(tubes)
     }
 
-    /// The jobs of [`Self::tubes`] that can be moved, and the number of reserved ones.
-    pub(super) fn counts(&mut self, chosen: &[TubeName]) -> Result<(Counts, u64), MoveError> {
-        let (mut counts, mut reserved) = (Counts::new(), 0);
+    /// Counts the jobs of [`Self::tubes`].
+    pub(super) fn census(&mut self, chosen: &[TubeName]) -> Result<Census, MoveError> {
+        let mut census = Census::default();
         for tubes in self.tubes(chosen)?.chunks(TUBES_MAX) {
             let commands = Vec::from_iter(tubes.iter().cloned().map(Command::StatsTube));
             for (tube, stats) in tubes.iter().zip(self.server.all_fields(&commands)?) {
                 let lines =
                     State::ALL.map(|state| ((tube.clone(), state), stats.number(state.key())));
-                counts.extend(lines.into_iter().filter(|(_, jobs)| *jobs > 0));
-                reserved += stats.number("current-jobs-reserved");
+                census.counts.extend(lines.into_iter().filter(|(_, jobs)| *jobs > 0));
+                census.reserved += stats.number("current-jobs-reserved");
+                let pause = stats.number("pause-time-left");
+                census.paused.extend((pause > PAUSE_SECONDS.into()).then(|| (tube.clone(), pause)));
             }
         }
-        Ok((counts, reserved))
+        Ok(census)
     }
 
     /// Uses a tube, and checks the permission to peek at its jobs.

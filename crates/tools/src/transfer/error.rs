@@ -67,6 +67,31 @@ pub enum TransferError {
         "--resume needs a target of level 5 (`beanpole cluster finish-upgrade`), and the permission admin there"
     )]
     Unsupported,
+    /// An unfinished move has staged these jobs of the binlog.
+    #[error(
+        "nothing was imported: an interrupted move has staged jobs of this binlog, which would arrive twice. Their ids: {0}. \
+         Start beanstalkd on the binlog again, without workers, and repeat that move instead. To import them all the same, \
+         pass --allow-duplicates"
+    )]
+    StagedByMove(String),
+    /// `move --resume` has published these jobs of the binlog.
+    #[error(
+        "nothing was imported: `beanpole move --resume` has already delivered jobs of this binlog. Their ids: {0}. Start \
+         beanstalkd on the binlog, without workers, and delete them there. To import them again, pass --allow-duplicates"
+    )]
+    DeliveredByMove(String),
+    /// The working directory has the progress of an import of this binlog through that client address.
+    #[error(
+        "nothing was imported: the file beanpole-import records an earlier import of this binlog to {0}, whose jobs would \
+         arrive twice. Continue it with --to {0}. If that was another queue, or no job has arrived, remove the file"
+    )]
+    BegunAtAddress(String),
+    /// `move --resume` has published these jobs, whose source has since come back.
+    #[error(
+        "the source has jobs that `beanpole move --resume` has already delivered. Their ids: {0}. Delete them there, and \
+         repeat the command. If this is another server with equal jobs, let its workers finish them"
+    )]
+    SourceReturned(String),
 }
 
 /// The error `E` of a command, or one of its transfer.

@@ -1,9 +1,18 @@
-//! What `move` and `import --to` share: the `target` at which they stage and publish jobs, and their `report`.
+//! What `move` and `import --to` share: the `target` at which they stage and publish jobs, their `patience` with an outage,
+//! and their `report`. The `watchdog` tells of stalls, and `unconfirmed` keeps one method from repeating the work of another.
 
 mod error;
+mod patience;
 mod report;
 mod target;
+pub(crate) mod unconfirmed;
+mod watchdog;
 
 pub use self::error::{Failure, TransferError};
-pub(crate) use self::report::{Counts, Report, State, announce_at_least_once, warn};
-pub(crate) use self::target::{BATCH_BYTES_MAX, Patience, Target, Transfer};
+pub use self::patience::Routes;
+pub(crate) use self::patience::{Control, Patience};
+pub(crate) use self::report::{
+    Counts, NEW_IDS, Report, State, announce_at_least_once, listed, warn,
+};
+pub(crate) use self::target::{BATCH_BYTES_MAX, Target, Transfer};
+pub(crate) use self::watchdog::Watchdog;

@@ -15,6 +15,13 @@ use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::{SystemClock, since_boot};
 
+/// What every transfer into a running queue says first.
+pub(crate) const NEW_IDS: &str = "Jobs get new ids, and their ages and counters are reset.\n\
+     An id that an application has saved can name another job afterwards. Only `beanpole import --data-dir` keeps ids.";
+
+/// A warning whose cause lasts is repeated after this time.
+pub(super) const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The most tubes that one warning names.
 const NAMED_TUBES_MAX: usize = 10;
 
@@ -45,8 +52,10 @@ pub(crate) struct Report {
     /// When the remaining jobs were counted, the total at that time, and their number.
     outlook: (Duration, u64, u64),
     refused: RoaringTreemap,
-    /// The tubes whose remaining jobs were reported.
-    full: BTreeSet<String>,
+    /// The tubes whose remaining jobs were reported recently, with the boot time of that.
+    blocked: BTreeMap<TubeName, Duration>,
+    /// The tubes whose current pause was reported.
+    paused: BTreeSet<TubeName>,
     may_run_twice: Vec<u64>,
 }
 
@@ -89,8 +98,8 @@ impl State {
 impl Report {
     pub(crate) fn new(verb: &'static str) -> Self {
         let progress = Progress::new(Arc::new(SystemClock::new(None)));
-        let (arrived, total, outlook, refused, full, may_run_twice) = Default::default();
-        Self { verb, progress, arrived, total, outlook, refused, full, may_run_twice }
+        let (arrived, total, outlook, refused, blocked, paused, may_run_twice) = Default::default();
+        Self { verb, progress, arrived, total, outlook, refused, blocked, paused, may_run_twice }
     }
 
     /// How many jobs have arrived.
@@ -128,7 +137,7 @@ impl Report {
             if self.refused.insert(id) {
                 warn(&format!("job {id} of tube {tube} is not {verb}, because {why}"));
             }
-        } else if self.full.insert(tube.to_string()) {
+        } else if self.is_warning_due(tube) {
             self.refused.insert(id);
             warn(&format!(
                 "job {id} and the remaining jobs of tube {tube} are not {verb}, because {why}"
@@ -138,36 +147,79 @@ impl Report {
 
     /// Tells of jobs that a refused one hides.
     pub(crate) fn not_found(&mut self, tube: &TubeName, jobs: u64) {
-        if jobs > 0 && self.full.insert(tube.to_string()) {
+        if jobs > 0 && self.is_warning_due(tube) {
             warn(&format!(
                 "tube {tube} has jobs that cannot be found behind one that is too big: {jobs}. Delete that job, or raise -z"
             ));
         }
     }
 
+    /// Tells of a tube whose jobs the source does not hand out for now.
+    pub(crate) fn withheld(&mut self, tube: &TubeName, cause: &str) {
+        if self.is_warning_due(tube) {
+            warn(&format!(
+                "the jobs of tube {tube} are not moving, and the command keeps trying: {cause}"
+            ));
+        }
+    }
+
+    fn is_warning_due(&mut self, tube: &TubeName) -> bool {
+        let now = since_boot();
+        let is_recent = |warned: &Duration| now < *warned + REMINDER_INTERVAL;
+        let is_due = !self.blocked.get(tube).is_some_and(is_recent);
+        if is_due {
+            self.blocked.retain(|_, warned| is_recent(warned));
+            self.blocked.insert(tube.clone(), now);
+        }
+        is_due
+    }
+
+    /// Takes all paused tubes of the source, with the seconds that are left, and names the new ones.
+    pub(crate) fn paused(&mut self, tubes: &BTreeMap<TubeName, u64>) {
+        let new = Vec::from_iter(tubes.iter().filter(|(tube, _)| !self.paused.contains(*tube)));
+        if let Some((first, seconds)) = new.first() {
+            warn(&format!(
+                "these tubes are paused at the source: {}. A pause is not moved, so workers of the target get their jobs at \
+                 once, unless you pause them there too, for example with `beanpole tube pause '{first}' --for {seconds}s`",
+                some_of(&Vec::from_iter(new.iter().map(|(tube, _)| tube.to_string())))
+            ));
+        }
+        self.paused = tubes.keys().cloned().collect();
+    }
+
     /// Names the jobs of an interrupted batch that a worker may have finished at the source.
     pub(crate) fn may_run_twice(&mut self, jobs: &[&StagingJob]) {
         for jobs in jobs.chunk_by(|one, next| one.tube == next.tube) {
-            let ids: Vec<_> = jobs.iter().map(|job| job.id.to_string()).collect();
             warn(&format!(
                 "an interrupted batch of tube {} is being completed. If a client of the source has finished or deleted \
                  any of these jobs since the interruption, or the source's clock was set back, it may run twice. \
                  Their ids at the source: {}",
                 jobs[0].tube,
-                ids.join(", ")
+                listed(jobs.iter().map(|job| job.id))
             ));
         }
-        self.may_run_twice
-            .extend(jobs.iter().map(|job| job.id).take(LISTED_IDS_MAX - self.may_run_twice.len()));
+        self.note_doubt(jobs.iter().map(|job| job.id));
+    }
+
+    /// Names the jobs of a transfer by puts that a failed connection may have left on both servers.
+    pub(crate) fn may_exist_twice(&mut self, tube: &TubeName, ids: &[u64]) {
+        warn(&format!(
+            "a connection failed while jobs of tube {tube} were in transit, so they may be on both servers, and run twice. \
+             Keep workers away from the source until the move has finished. If the command ends, repeat it unchanged within \
+             ten minutes: a beanpole target then recognizes these jobs. Their ids at the source: {}",
+            listed(ids.iter().copied())
+        ));
+        self.note_doubt(ids.iter().copied());
+    }
+
+    fn note_doubt(&mut self, ids: impl Iterator<Item = u64>) {
+        self.may_run_twice.extend(ids.take(LISTED_IDS_MAX - self.may_run_twice.len()));
     }
 
     /// Names tubes whose jobs no worker could get at the target.
     pub(crate) fn uncovered(tubes: &[String]) {
         let Some(first) = tubes.first() else { return };
-        let mut names = tubes[..tubes.len().min(NAMED_TUBES_MAX)].join(", ");
-        if tubes.len() > NAMED_TUBES_MAX {
-            names += &format!(" and {} more", tubes.len() - NAMED_TUBES_MAX);
-        }
+        let names = some_of(tubes);
         warn(&format!(
             "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
              Give it to an agent with `beanpole token set` or in its invitation, for example with --allow 'work={first}'"
@@ -238,9 +290,22 @@ pub(crate) fn warn(text: &str) {
     say(&format!("{erase}warning: {text}\n"));
 }
 
-/// Says that the target cannot stage jobs, and what to do about it. With JSON, `out` is only for the result.
+/// Job ids for a message.
+pub(crate) fn listed(ids: impl IntoIterator<Item = u64>) -> String {
+    Vec::from_iter(ids.into_iter().map(|id| id.to_string())).join(", ")
+}
+
+fn some_of(tubes: &[String]) -> String {
+    match tubes.split_at(tubes.len().min(NAMED_TUBES_MAX)) {
+        (named, []) => named.join(", "),
+        (named, others) => format!("{} and {} more", named.join(", "), others.len()),
+    }
+}
+
+/// Says that the target cannot stage jobs, and how to repeat the command. With JSON, `out` is only for the result.
 pub(crate) fn announce_at_least_once(
     has_member: bool,
+    how_to_repeat: &str,
     is_json: bool,
     out: &mut dyn Write,
 ) -> io::Result<()> {
@@ -254,7 +319,7 @@ pub(crate) fn announce_at_least_once(
     };
     let text = format!(
         "This transfer is at least once: if it is killed or loses a connection, up to 256 jobs may arrive twice or become \
-         ready early. If it fails, repeat it unchanged, in this directory and within ten minutes. For exactly once, {remedy}.\n"
+         ready early. For exactly once, {remedy}.\n{how_to_repeat}\n"
     );
     if is_json {
         say(&text);

@@ -1,13 +1,14 @@
 //! Stages and publishes jobs through an operator's requests. Each request is repeated until the cluster answers it.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
 
 use super::error::TransferError;
-use super::report::warn;
+use super::patience::{Control, Patience};
 use beanpole_admin::{AtMember, Route, is_denied, is_unsupported};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{
@@ -15,18 +16,10 @@ use beanpole_protocol::admin::{
     STAGING_RANGES_MAX, StagingChange, StagingJob, StagingRefusal, StagingReply, StagingRequest,
     TransferStatus,
 };
-use beanpole_system::clock::since_boot;
 use beanpole_system::{random, task};
 
 /// A batch ends when its bodies have this many bytes.
 pub(crate) const BATCH_BYTES_MAX: u64 = 1 << 20;
-
-/// How long a command waits for a server to return, and its pause between two attempts.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// A shorter outage, such as a failover, is not worth a warning.
-const OUTAGE_SILENT: Duration = Duration::from_secs(2);
 
 /// After this time without an answer, a request goes to another member.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
@@ -35,11 +28,15 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 const REQUEST_BYTES: usize = 1024;
 const JOB_BYTES: usize = 224;
 
+const UNEXPECTED: &str = "unexpected response";
+
 /// A cluster that can stage jobs.
 pub(crate) struct Target<'a> {
     member: &'a AtMember,
+    /// Replaces `member` after a failure, because the members or the certificate may have changed.
+    rerouted: RefCell<Option<Arc<AtMember>>>,
     runtime: Runtime,
-    is_stopped: &'a AtomicBool,
+    control: &'a Control<'a>,
 }
 
 /// A transfer that this command has opened.
@@ -55,25 +52,27 @@ pub(crate) struct Transfer<'a> {
     pub(crate) done: Vec<(u64, u64)>,
 }
 
-/// Paces the attempts during one outage.
-pub(crate) struct Patience<'a> {
-    began: Duration,
-    has_warned: bool,
-    is_stopped: &'a AtomicBool,
-}
-
 impl<'a> Target<'a> {
     /// `None` if the cluster is too old, or the caller is no administrator.
     pub(crate) fn find(
         member: Option<&'a AtMember>,
-        is_stopped: &'a AtomicBool,
+        control: &'a Control<'a>,
     ) -> Result<Option<Self>, TransferError> {
         let Some(member) = member else { return Ok(None) };
         let runtime =
             task::runtime().map_err(|error| TransferError::Unreachable(error.to_string()))?;
-        let target = Self { member, runtime, is_stopped };
+        let target = Self { member, rerouted: RefCell::default(), runtime, control };
         let is_able = target.ask(StagingRequest::List)? != StagingReply::Unavailable;
         Ok(is_able.then_some(target))
+    }
+
+    /// The id of the cluster. A restore or a recovery changes it.
+    pub(crate) fn cluster_id(&self) -> Result<String, TransferError> {
+        match self.ask_patiently(&Request::Status)? {
+            Reply::Status(status) => Ok(status.cluster),
+            Reply::Refused { reason, .. } => Err(TransferError::Refused(reason)),
+            _ => Err(TransferError::Refused(UNEXPECTED.to_owned())),
+        }
     }
 
     /// The transfers that have staged jobs.
@@ -153,26 +152,38 @@ impl<'a> Target<'a> {
     }
 
     fn ask(&self, request: StagingRequest) -> Result<StagingReply, TransferError> {
-        let (request, mut patience) = (Request::Staging(request), Patience::new(self.is_stopped));
+        match self.ask_patiently(&Request::Staging(request))? {
+            Reply::Staging(reply) => Ok(reply),
+            Reply::Refused { .. } => Ok(StagingReply::Unavailable),
+            _ => Err(TransferError::Refused(UNEXPECTED.to_owned())),
+        }
+    }
+
+    /// The reply is a refusal only if the member is too old for the request, or the caller may not send it.
+    fn ask_patiently(&self, request: &Request) -> Result<Reply, TransferError> {
+        let mut patience = Patience::new(self.control);
         loop {
-            let asking =
-                async { tokio::time::timeout(ANSWER_LIMIT, self.member.ask(&request)).await };
-            let (why, error): (_, fn(_) -> _) = match task::block_on(&self.runtime, asking) {
-                Ok(Ok(Reply::Staging(reply))) => return Ok(reply),
-                Ok(Ok(reply)) if is_unsupported(&reply) || is_denied(&reply) => {
-                    return Ok(StagingReply::Unavailable);
-                }
+            let rerouted = self.rerouted.borrow().clone();
+            let member = rerouted.as_deref().unwrap_or(self.member);
+            let asking = async { tokio::time::timeout(ANSWER_LIMIT, member.ask(request)).await };
+            let answer = self
+                .control
+                .watchdog
+                .wait_for("the target", || task::block_on(&self.runtime, asking));
+            let (why, error): (_, fn(_) -> _) = match answer {
+                Ok(Ok(reply)) if is_unsupported(&reply) || is_denied(&reply) => return Ok(reply),
                 Ok(Ok(Reply::Refused { reason, .. })) => (reason, TransferError::Refused),
-                Ok(Ok(_)) => return Err(TransferError::Refused("unexpected response".to_owned())),
+                Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(error)) => (error.to_string(), TransferError::Unreachable),
                 Err(_) => ("the target does not answer".to_owned(), TransferError::Unreachable),
             };
             if !patience.waits(&why) {
                 return Err(error(why));
             }
-            if let Route::Remote(remote) = &self.member.route {
+            if let Route::Remote(remote) = &member.route {
                 task::block_on(&self.runtime, remote.disconnect());
             }
+            self.rerouted.replace(self.control.route(|routes| &routes.member));
         }
     }
 }
@@ -272,27 +283,6 @@ impl Transfer<'_> {
     }
 }
 
-impl<'a> Patience<'a> {
-    pub(crate) fn new(is_stopped: &'a AtomicBool) -> Self {
-        Self { began: since_boot(), has_warned: false, is_stopped }
-    }
-
-    /// Pauses after an attempt has failed for the reason `why`. Returns false if the command should give up.
-    pub(crate) fn waits(&mut self, why: &str) -> bool {
-        let waited = since_boot().saturating_sub(self.began);
-        if waited
-            >= if self.is_stopped.load(Ordering::Relaxed) { OUTAGE_SILENT } else { OUTAGE_MAX }
-        {
-            return false;
-        }
-        if waited >= OUTAGE_SILENT && !std::mem::replace(&mut self.has_warned, true) {
-            warn(&format!("retrying for up to {} s: {why}", OUTAGE_MAX.as_secs()));
-        }
-        std::thread::sleep(RETRY_PAUSE);
-        true
-    }
-}
-
 fn json_bytes(job: &StagingJob) -> usize {
     JOB_BYTES + job.tube.len() + job.body.0.len().min(STAGING_PIECE_BYTES_MAX).div_ceil(3) * 4
 }
@@ -303,7 +293,7 @@ fn unexpected(reply: &StagingReply) -> TransferError {
         StagingReply::Unavailable => {
             TransferError::Refused("this operator no longer has the permission admin".to_owned())
         }
-        _ => TransferError::Refused("unexpected response".to_owned()),
+        _ => TransferError::Refused(UNEXPECTED.to_owned()),
     }
 }
 

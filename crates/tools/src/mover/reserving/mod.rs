@@ -5,14 +5,13 @@
 mod hand_over;
 mod job;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use self::job::Taken;
 use super::error::MoveError;
 use super::server::Server;
 use super::source::{ATTEMPTS_MAX, Source};
-use crate::transfer::{Counts, Report, State};
+use crate::transfer::{Control, Counts, Report, State};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
 
@@ -25,23 +24,31 @@ const JOB_BYTES_MAX: usize = 1 << 20;
 /// Jobs are taken for at most this part of the shortest TTR among them.
 const TTR_PART: u32 = 4;
 
-/// Moves the jobs of the tubes and states in `counts`. Returns the refusal if workers have exhausted a `max_reserved`.
+/// Moves the jobs of the tubes and states in `counts`. Returns the refusal if workers have exhausted a `max_reserved`. Sets
+/// `has_broken_batch` if it fails with jobs in transit.
 pub(super) fn pass(
     (from, to): (&mut Source, &mut Server),
     report: &mut Report,
     counts: &Counts,
-    is_stopped: &AtomicBool,
+    control: &Control<'_>,
+    has_broken_batch: &mut bool,
 ) -> Result<Option<MoveError>, MoveError> {
-    let mut mover = Mover { from, to, busy: None, is_stopped };
-    for ((tube, state), count) in counts.iter().take_while(|_| !is_stopped.load(Ordering::Relaxed))
-    {
+    // Before any job is reserved, because workers count that as an attempt.
+    if !counts.is_empty() {
+        to.require_not_draining()?;
+    }
+    let mut mover = Mover { from, to, busy: None, control, has_broken_batch };
+    for ((tube, state), count) in counts.iter().take_while(|_| !control.is_stopped()) {
         mover.from.select(tube, *state)?;
         mover.to.use_tube(tube)?;
         let end = report.total() + count;
         while report.total() < end
-            && let moved @ 1.. = mover.move_batch(tube, *state)?
+            && let moved @ 1.. = mover.move_batch(tube, *state, report)?
         {
             report.arrived(tube, *state, moved as u64);
+        }
+        if let Some(refusal) = mover.busy.take_if(|_| control.follows) {
+            report.withheld(tube, &refusal.without_advice());
         }
     }
     Ok(mover.busy)
@@ -51,12 +58,18 @@ struct Mover<'a> {
     from: &'a mut Source,
     to: &'a mut Server,
     busy: Option<MoveError>,
-    is_stopped: &'a AtomicBool,
+    control: &'a Control<'a>,
+    has_broken_batch: &'a mut bool,
 }
 
 impl Mover<'_> {
     /// Returns how many jobs it has moved.
-    fn move_batch(&mut self, tube: &TubeName, state: State) -> Result<usize, MoveError> {
+    fn move_batch(
+        &mut self,
+        tube: &TubeName,
+        state: State,
+        report: &mut Report,
+    ) -> Result<usize, MoveError> {
         // Before any job is reserved, so that a refusal changes nothing and the probe uses up no TTR.
         if state == State::Buried
             && matches!(self.from.server.ask(&state.peek())?, Reply::Found { .. })
@@ -64,9 +77,15 @@ impl Mover<'_> {
             self.to.require_reservation(tube)?;
         }
         let mut jobs = Vec::new();
-        let moving =
-            self.take(tube, &state.peek(), &mut jobs).and_then(|()| self.hand_over(tube, &jobs));
+        let mut moving = self.take(tube, &state.peek(), &mut jobs);
+        if moving.is_ok() {
+            moving = self.hand_over(tube, &jobs);
+            if matches!(moving, Err(MoveError::Server { .. })) {
+                report.may_exist_twice(tube, &Vec::from_iter(jobs.iter().map(|job| job.id)));
+            }
+        }
         if moving.is_err() {
+            *self.has_broken_batch |= !jobs.is_empty();
             // Else they would all be ready when the connection ends. Those that were moved are gone.
             let _ = self.from.server.ask_all(&jobs.iter().map(Taken::put_back).collect::<Vec<_>>());
         }
@@ -86,7 +105,7 @@ impl Mover<'_> {
         // The last job that could not be reserved, and how often.
         let mut missed = (0, 0);
         while jobs.len() < JOBS_MAX
-            && !self.is_stopped.load(Ordering::Relaxed)
+            && !self.control.is_stopped()
             && bytes < JOB_BYTES_MAX
             && Duration::from_nanos(clock.boot_nanos() - began) < time_left
             && let Reply::Found { id, .. } = self.from.server.ask(peek)?

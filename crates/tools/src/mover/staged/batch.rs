@@ -1,9 +1,8 @@
 //! Reads jobs at the source, and deletes them once the target has staged them.
 
-use sha2::{Digest, Sha256};
-
-use super::index::Key;
+use super::course::Answer;
 use crate::mover::error::MoveError;
+use crate::mover::scan::Key;
 use crate::mover::server::Server;
 use crate::mover::source::Source;
 use crate::plain::Fields;
@@ -17,6 +16,10 @@ const PEEKED_BYTES_MAX: u64 = 16 << 20;
 
 /// The fields of `stats-job` that show whether anything has happened to a job.
 const HISTORY: [&str; 7] = ["tube", "state", "pri", "reserves", "releases", "buries", "kicks"];
+
+/// A delay is staged again if more seconds than this have passed since it was read. The target counts it from the arrival of
+/// the request, which may have waited for the end of an outage.
+const DELAY_DRIFT_MAX: u64 = 1;
 
 /// A job as it was read.
 pub(super) struct Found {
@@ -32,7 +35,7 @@ pub(super) struct Deletion {
     /// The last state of those that have changed after they were staged.
     pub(super) changed: Vec<StagingJob>,
     /// The jobs whose deletes were sent, but not answered.
-    pub(super) unanswered: Vec<u64>,
+    unanswered: Vec<u64>,
 }
 
 /// A job's statistics and body; `None` if it is gone.
@@ -76,12 +79,6 @@ pub(super) fn described(stats: &Fields) -> StagingJob {
     job
 }
 
-pub(super) fn hash_of(body: &[u8]) -> u64 {
-    u64::from_le_bytes(
-        *Sha256::digest(body).first_chunk().expect("a hash is longer than its start"),
-    )
-}
-
 impl Found {
     fn is_unchanged(&self, stats: &Fields) -> bool {
         HISTORY.iter().all(|key| self.stats.text(key) == stats.text(key))
@@ -89,6 +86,20 @@ impl Found {
 }
 
 impl Deletion {
+    pub(super) fn has_doubt(&self) -> bool {
+        !self.unanswered.is_empty()
+    }
+
+    pub(super) fn answer(&self, id: u64) -> Answer {
+        if self.deleted.iter().any(|key| key.1 == id) {
+            Answer::Deleted
+        } else if self.unanswered.contains(&id) {
+            Answer::Unknown
+        } else {
+            Answer::NotDeleted
+        }
+    }
+
     /// Deletes jobs. If their tube has not been paused since they were read, it leaves out those that have changed.
     pub(super) fn delete(
         &mut self,
@@ -127,7 +138,9 @@ impl Deletion {
 
     fn note_deleted(&mut self, job: &Found, stats: &Fields) {
         self.deleted.push(job.key);
-        if job.is_unchanged(stats) || stats.text("state").is_empty() {
+        let drift = job.stats.number("time-left").saturating_sub(stats.number("time-left"));
+        let is_current = job.is_unchanged(stats) && drift <= DELAY_DRIFT_MAX;
+        if is_current || stats.text("state").is_empty() {
             return;
         }
         if stats.text("state") == "reserved" {

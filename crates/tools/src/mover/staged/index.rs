@@ -1,18 +1,13 @@
-//! Finds the jobs of the source. The protocol shows only the first job of each tube and state, its *head*, so this scans
-//! the ids around that. The result is a hint, which may be stale or incomplete.
+//! Remembers the jobs that scans around the heads have found. It is a hint, which may be stale or incomplete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringTreemap;
 
 use crate::mover::error::MoveError;
+use crate::mover::scan::{GAP_MAX, IDS_MAX, Key, Line, Scan, place_of, places};
 use crate::mover::server::Server;
-use crate::plain::Fields;
-use crate::transfer::State;
 use beanpole_protocol::TubeName;
-
-/// How many ids are asked for at once.
-const IDS_MAX: u64 = 256;
 
 /// A scan around a head may try this many ids in each direction, and each new job earns it more. Where jobs are scarcer
 /// than that, taking them one by one is faster.
@@ -23,17 +18,8 @@ const CREDIT_MAX: u64 = 2048;
 /// The most ids of such a scan in each direction.
 const SCANNED_MAX: u64 = 16_384;
 
-/// A search behind a head that cannot be moved ends after this many consecutive ids without any job.
-const GAP_MAX: u64 = 100_000;
-
 /// The most jobs in the index, about 35 bytes each. It then begins anew.
 const JOBS_MAX: usize = 2_000_000;
-
-/// A tube and a state.
-pub(super) type Line = (TubeName, State);
-
-/// The priority of a ready job, or 0, and its id. Workers get ready jobs in this order.
-pub(super) type Key = (u64, u64);
 
 /// The jobs that scans have found.
 #[derive(Default)]
@@ -44,23 +30,6 @@ pub(super) struct Index {
     scanned: RoaringTreemap,
     /// Jobs of other tubes are ignored.
     pub(super) tubes: BTreeSet<TubeName>,
-}
-
-/// The progress of a scan in one direction.
-struct Scan {
-    next: u64,
-    is_upward: bool,
-    credit: u64,
-}
-
-/// The line of a job and its key there; `None` if it is reserved or gone.
-pub(super) fn place_of(stats: &Fields) -> Option<(Line, Key)> {
-    let state = State::ALL.into_iter().find(|state| state.name() == stats.text("state"))?;
-    let priority = if state == State::Ready { stats.number("pri") } else { 0 };
-    Some((
-        (TubeName::new(stats.text("tube").as_bytes()).ok()?, state),
-        (priority, stats.number("id")),
-    ))
 }
 
 impl Index {
@@ -158,16 +127,9 @@ impl Index {
 
     /// Scans the next ids. Returns whether any has a job.
     fn advance(&mut self, from: &mut Server, scan: &mut Scan) -> Result<bool, MoveError> {
-        let count = scan.credit.min(IDS_MAX);
-        let ids = match scan.is_upward {
-            true => scan.next..scan.next.saturating_add(count),
-            false => scan.next.saturating_sub(count).max(1)..scan.next,
-        };
-        scan.credit = if ids.is_empty() { 0 } else { scan.credit - count };
-        scan.next = if scan.is_upward { ids.end } else { ids.start };
+        let ids = scan.next_ids();
         let mut highest = None;
-        for (line, key) in from.job_stats(&Vec::from_iter(ids.clone()))?.iter().filter_map(place_of)
-        {
+        for (line, key) in places(from, &Vec::from_iter(ids.clone()))? {
             highest = Some(key.1);
             if self.tubes.contains(&line.0) {
                 self.jobs += usize::from(self.lines.entry(line).or_default().insert(key));
@@ -179,11 +141,5 @@ impl Index {
             self.scanned.insert_range(ids.start..end);
         }
         Ok(highest.is_some())
-    }
-}
-
-impl Scan {
-    fn around(id: u64, credit: u64) -> [Self; 2] {
-        [true, false].map(|is_upward| Self { next: id, is_upward, credit })
     }
 }

@@ -1,7 +1,8 @@
 //! Handles *leftovers*: jobs that an earlier command or connection has staged, and may or may not have deleted.
 //!
 //! That command may be frozen and not dead, so its deletes can arrive at any time. A leftover is therefore never
-//! discarded. It is published as soon as the source no longer has it, whoever has deleted it.
+//! discarded. It is published as soon as the source no longer has it, whoever has deleted it. That may be a worker, so
+//! leftovers are moved before any other job, while the pause of their batch still holds.
 
 use std::collections::BTreeSet;
 

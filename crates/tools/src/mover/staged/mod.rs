@@ -3,9 +3,10 @@
 //! A `batch` is read at the source, staged at the target, deleted at the source, and published as far as it got `DELETED`.
 //! No job is ever reserved, so an interruption changes none. `index` finds the jobs, `pause` keeps workers away meanwhile,
 //! and `leftovers` completes an interrupted batch, whose source `recognition` identifies. In each pass,
-//! every tube and state gets a `turn`.
+//! every tube and state gets a `turn`, whose decisions are in `course`.
 
 mod batch;
+mod course;
 mod index;
 pub(super) mod leftovers;
 mod pause;
@@ -13,37 +14,58 @@ pub(super) mod recognition;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roaring::RoaringTreemap;
 
-use self::index::{Index, Line};
+use self::index::Index;
+use self::pause::{Keeper, Pauses};
 use self::recognition::{Relation, relation};
+use super::backoff::Backoff;
 use super::error::Outcome;
-use super::source::Source;
-use crate::transfer::{Counts, Report, Target, Transfer, TransferError, warn};
+use super::scan::{Key, Line, places};
+use super::source::{ATTEMPTS_MAX, Source};
+use crate::transfer::{
+    Control, Counts, Report, State, Target, Transfer, TransferError, listed, unconfirmed, warn,
+};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{StagingJob, TransferStatus};
 use beanpole_system::clock::since_boot;
 
-/// After a turn in which the target has taken no job, the command leaves those jobs alone for so many times as long.
-const REFUSAL_PAUSE_FACTOR: u32 = 20;
-const REFUSAL_PAUSE_MIN: Duration = Duration::from_secs(1);
-const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long the command leaves jobs alone after a turn in which the target has taken none of them.
+const REFUSAL_BACKOFF: Backoff = Backoff::new(20, Duration::from_secs(1), Duration::from_secs(60));
+
+/// After this time, jobs that were too big are offered again, because the target's limit may have been raised.
+const TOO_BIG_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of a staged move.
 pub(super) struct Staged<'a> {
-    target: &'a Target<'a>,
+    pub(super) target: &'a Target<'a>,
+    control: &'a Control<'a>,
+    /// The target's cluster id when the transfer was opened, if the command follows its source.
+    cluster: Option<String>,
     transfer: Transfer<'a>,
     leftovers: Vec<StagingJob>,
     index: Index,
+    pauses: Pauses,
+    /// Protects a batch from the failure of its deletes until its leftovers are settled.
+    keeper: Option<Keeper>,
+    /// The fingerprints of the jobs that were published without their source.
+    delivered: BTreeSet<u64>,
     too_big: RoaringTreemap,
-    /// The lines with refused jobs, and the boot time at which each is tried again.
-    refused: BTreeMap<Line, Duration>,
+    /// The boot time at which those are forgotten.
+    too_big_until: Duration,
+    /// The lines whose last turn has ended with a refusal.
+    refused: BTreeMap<Line, Retry>,
     /// The tubes whose permissions at the target were checked.
     checked: BTreeSet<TubeName>,
-    is_stopped: &'a AtomicBool,
+}
+
+/// When a refused line gets its next turn.
+struct Retry {
+    /// A boot time.
+    at: Duration,
+    backoff: Backoff,
 }
 
 impl<'a> Staged<'a> {
@@ -51,11 +73,40 @@ impl<'a> Staged<'a> {
         target: &'a Target<'a>,
         source: &Source,
         chosen: &[TubeName],
-        is_stopped: &'a AtomicBool,
+        control: &'a Control<'a>,
     ) -> Result<Self, TransferError> {
-        let transfer = open(target, &source.transfer_name(chosen), source)?;
-        let (leftovers, index, too_big, refused, checked) = Default::default();
-        Ok(Self { target, transfer, leftovers, index, too_big, refused, checked, is_stopped })
+        Ok(Self {
+            target,
+            control,
+            transfer: open(target, &source.transfer_name(chosen), source)?,
+            cluster: control.follows.then(|| target.cluster_id()).transpose()?,
+            leftovers: Vec::new(),
+            index: Index::default(),
+            pauses: Pauses::default(),
+            keeper: None,
+            delivered: BTreeSet::new(),
+            too_big: RoaringTreemap::new(),
+            too_big_until: Duration::ZERO,
+            refused: BTreeMap::new(),
+            checked: BTreeSet::new(),
+        })
+    }
+
+    /// Opens the transfer again if it was fenced by a restore of the target, which forgets steps, and not by a newer command.
+    pub(super) fn reopen_after_restore(
+        &mut self,
+        source: &Source,
+        chosen: &[TubeName],
+    ) -> Result<(), TransferError> {
+        let Some(cluster) = &self.cluster else { return Err(TransferError::Fenced) };
+        if *cluster == self.target.cluster_id()? {
+            return Err(TransferError::Fenced);
+        }
+        warn(
+            "the target was restored or recovered. The move goes on, but cannot bring back jobs that the target has lost",
+        );
+        *self = Self::open(self.target, source, chosen, self.control)?;
+        Ok(())
     }
 
     /// Takes over the leftovers of this source, and those of the transfer `named`. Each new connection begins with this.
@@ -65,12 +116,14 @@ impl<'a> Staged<'a> {
         chosen: &[TubeName],
         named: Option<&str>,
     ) -> Outcome<()> {
+        self.pauses = Pauses::default();
         // Opening the same transfer again would take it back from a newer command.
         if self.transfer.name != source.transfer_name(chosen) {
             self.transfer = open(self.target, &source.transfer_name(chosen), source)?;
             (self.index, self.too_big) = Default::default();
         }
         self.leftovers = leftovers::examine(&mut self.transfer, source, report)?;
+        self.delivered = unconfirmed::open_receipts(self.target)?;
         let tubes = source.tubes(chosen)?;
         for other in self.other_moves()? {
             let jobs = self.target.staged_jobs(&other.name)?;
@@ -102,6 +155,34 @@ impl<'a> Staged<'a> {
         Ok(())
     }
 
+    /// Moves the leftovers that workers of the source could get, and keeps all their tubes paused until then.
+    pub(super) fn settle_leftovers(
+        &mut self,
+        (source, report): (&mut Source, &mut Report),
+        chosen: &[TubeName],
+    ) -> Outcome<()> {
+        if self.leftovers.is_empty() {
+            self.keeper = None;
+            return Ok(());
+        }
+        self.index.tubes = source.tubes(chosen)?.into_iter().collect();
+        // A job is missed if it changes its line meanwhile, as at the end of its delay.
+        for _ in 0..ATTEMPTS_MAX {
+            let exposed = self.exposed_leftovers(source)?;
+            if exposed.is_empty() {
+                break;
+            }
+            let tubes = BTreeSet::from_iter(exposed.keys().map(|(tube, _)| tube.clone()));
+            tubes.iter().for_each(|tube| self.pauses.hold(tube));
+            self.keeper = Some(Keeper::start(&source.server, tubes));
+            for (line, keys) in exposed {
+                self.move_leftovers((source, report), &line, keys)?;
+            }
+        }
+        self.keeper = None;
+        Ok(self.pauses.end(&mut source.server)?)
+    }
+
     /// Moves about as many jobs as `counts` has. Returns whether another pass may find more.
     pub(super) fn pass(
         &mut self,
@@ -115,23 +196,26 @@ impl<'a> Staged<'a> {
         );
         self.checked.extend(self.index.tubes.iter().cloned());
         self.refused.retain(|line, _| counts.contains_key(line));
-        let mut lines = Vec::from_iter(
-            counts.iter().filter(|(line, _)| self.refused.get(line) <= Some(&since_boot())),
-        );
-        // Workers at the target are waiting for the ready jobs.
-        lines.sort_by_key(|((_, state), _)| *state);
-        for (line, count) in
-            lines.into_iter().take_while(|_| !self.is_stopped.load(Ordering::Relaxed))
-        {
-            source.select(&line.0, line.1)?;
+        let now = since_boot();
+        if self.control.follows && now >= self.too_big_until {
+            self.too_big.clear();
+        }
+        let is_due = |line: &Line| self.refused.get(line).is_none_or(|retry| retry.at <= now);
+        let mut lines = Vec::from_iter(counts.iter().filter(|(line, _)| is_due(line)));
+        // A kick would expose buried leftovers. After those, workers at the target are waiting for the ready jobs.
+        lines.sort_by_key(|(line, _)| (!self.has_buried_leftovers(line), line.1));
+        for (line, count) in lines.into_iter().take_while(|_| !self.control.is_stopped()) {
             let (began, before) = (since_boot(), report.total());
-            if self.take_turn((source, report), line, *count)? {
+            self.pauses.hold(&line.0);
+            let is_refused = self.take_turn((source, report), line, *count)?;
+            self.pauses.end(&mut source.server)?;
+            let mut backoff = self.refused.remove(line).map_or(REFUSAL_BACKOFF, |it| it.backoff);
+            if is_refused {
                 let pause = match report.total() == before {
-                    true => (since_boot().saturating_sub(began) * REFUSAL_PAUSE_FACTOR)
-                        .clamp(REFUSAL_PAUSE_MIN, REFUSAL_PAUSE_MAX),
+                    true => backoff.pause_after(since_boot().saturating_sub(began)),
                     false => Duration::ZERO,
                 };
-                self.refused.insert(line.clone(), since_boot() + pause);
+                self.refused.insert(line.clone(), Retry { at: since_boot() + pause, backoff });
             }
         }
         self.publish_deleted_leftovers(source, report)?;
@@ -140,10 +224,10 @@ impl<'a> Staged<'a> {
 
     /// Fails unless the transfer is complete.
     pub(super) fn finish(&self) -> Result<(), TransferError> {
-        let held = Vec::from_iter(self.leftovers.iter().map(|job| job.id.to_string()));
+        let held = listed(self.leftovers.iter().map(|job| job.id));
         match () {
             () if !self.refused.is_empty() => Err(TransferError::Incomplete),
-            () if !held.is_empty() => Err(TransferError::Held(held.join(", "))),
+            () if !held.is_empty() => Err(TransferError::Held(held)),
             () => Ok(()),
         }
     }
@@ -161,6 +245,28 @@ impl<'a> Staged<'a> {
         let mut transfers = self.target.transfers()?;
         transfers.retain(|it| it.name != self.transfer.name && !it.is_import());
         Ok(transfers)
+    }
+
+    fn note_too_big(&mut self, id: u64) {
+        self.too_big.insert(id);
+        self.too_big_until = since_boot() + TOO_BIG_PAUSE;
+    }
+
+    fn has_buried_leftovers(&self, (tube, state): &Line) -> bool {
+        *state == State::Buried
+            && self.leftovers.iter().any(|job| job.is_buried && job.tube == tube.as_str())
+    }
+
+    /// The leftovers that are ready or delayed in the chosen tubes.
+    fn exposed_leftovers(&self, source: &mut Source) -> Outcome<BTreeMap<Line, Vec<Key>>> {
+        let ids = Vec::from_iter(self.leftovers.iter().map(|job| job.id));
+        let mut exposed = BTreeMap::<Line, Vec<Key>>::new();
+        for (line, key) in places(&mut source.server, &ids)? {
+            exposed.entry(line).or_default().push(key);
+        }
+        exposed
+            .retain(|(tube, state), _| *state != State::Buried && self.index.tubes.contains(tube));
+        Ok(exposed)
     }
 
     fn publish_deleted_leftovers(

@@ -2,72 +2,139 @@
 //!
 //! Unlike a reservation, a pause changes no job, and ends by itself if the command dies.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::Duration;
 
 use crate::mover::error::MoveError;
 use crate::mover::server::Server;
+use crate::mover::source::PAUSE_SECONDS;
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::since_boot;
 
-/// The length of a pause. Workers wait at most this long for a command that has died.
-const SECONDS: u32 = 5;
+const LENGTH: Duration = Duration::from_secs(PAUSE_SECONDS as u64);
 
 /// A pause is renewed when less than this is left.
 const MARGIN: Duration = Duration::from_secs(4);
 
+/// How often a [`Keeper`] renews its pauses, and how long it waits for a reply.
+const PROLONG_INTERVAL: Duration = Duration::from_secs(2);
+
+/// After this time, it lets the source's workers go on, because they may be the only ones that still get jobs.
+const PROLONG_MAX: Duration = Duration::from_secs(60);
+
+/// The pauses of one connection.
+#[derive(Default)]
+pub(super) struct Pauses {
+    held: Vec<Pause>,
+    /// Those that could not be ended yet. The next turn would take them for somebody else's, and prolong them forever.
+    lingering: BTreeMap<TubeName, Pause>,
+}
+
+/// Keeps tubes paused from a thread of its own, until it is dropped. A silent connection to either server blocks the command
+/// for longer than a pause lasts, and workers would finish the very jobs that are in doubt.
+pub(super) struct Keeper {
+    _running: mpsc::SyncSender<()>,
+}
+
 /// The pause of one tube.
-pub(super) struct Pause {
+struct Pause {
     tube: TubeName,
     /// The boot time until which the tube is certainly paused.
     until: Duration,
     /// The tube's count of `pause-tube` commands, if the last one was ours.
     own_count: Option<u64>,
-    /// Somebody else has paused the tube too, so this must not end the pause.
-    is_shared: bool,
+    /// The boot time until which somebody else has paused the tube.
+    shared_until: Duration,
     is_forbidden: bool,
 }
 
+impl Pauses {
+    /// Adds a tube to those that [`Self::renew`] pauses.
+    pub(super) fn hold(&mut self, tube: &TubeName) {
+        if !self.held.iter().any(|pause| pause.tube == *tube) {
+            let earlier = self.lingering.remove(tube).unwrap_or_else(|| Pause::new(tube));
+            self.held.push(Pause { until: Duration::ZERO, ..earlier });
+        }
+    }
+
+    /// Pauses the tubes if that is permitted. Returns whether all have been paused ever since the last call.
+    pub(super) fn renew(&mut self, from: &mut Server) -> Result<bool, MoveError> {
+        self.held
+            .iter_mut()
+            .try_fold(true, |were_paused, pause| Ok(pause.renew(from)? && were_paused))
+    }
+
+    /// Lets the workers go on, except in tubes that somebody else has paused.
+    pub(super) fn end(&mut self, from: &mut Server) -> Result<(), MoveError> {
+        self.lingering.retain(|_, pause| since_boot() < pause.until + LENGTH);
+        for mut pause in self.held.drain(..).filter(|pause| pause.own_count.is_some()) {
+            let is_ours = Some(pause.read(from)?.0) == pause.own_count;
+            if is_ours && since_boot() >= pause.shared_until {
+                from.ask(&pause.command(0))?;
+            } else {
+                self.lingering.insert(pause.tube.clone(), pause);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Keeper {
+    /// It ignores failures, because jobs in doubt are named when they are published.
+    pub(super) fn start(source: &Server, tubes: BTreeSet<TubeName>) -> Self {
+        let ((running, dropped), ports) = (mpsc::sync_channel(0), source.ports().clone());
+        let prolong = move || {
+            let mut server = Server::connect_within(&ports, PROLONG_INTERVAL)?;
+            tubes.iter().try_for_each(|tube| Pause::new(tube).renew(&mut server).map(drop))
+        };
+        let deadline = since_boot() + PROLONG_MAX;
+        drop(thread::Builder::new().spawn(move || {
+            while dropped.recv_timeout(PROLONG_INTERVAL) == Err(RecvTimeoutError::Timeout)
+                && since_boot() < deadline
+            {
+                drop(prolong());
+            }
+        }));
+        Self { _running: running }
+    }
+}
+
 impl Pause {
-    pub(super) fn new(tube: &TubeName) -> Self {
+    fn new(tube: &TubeName) -> Self {
         Self {
             tube: tube.clone(),
             until: Duration::ZERO,
             own_count: None,
-            is_shared: false,
+            shared_until: Duration::ZERO,
             is_forbidden: false,
         }
     }
 
-    /// Pauses the tube if that is permitted. Returns whether it has been paused ever since the last call.
-    pub(super) fn renew(&mut self, from: &mut Server) -> Result<bool, MoveError> {
+    fn renew(&mut self, from: &mut Server) -> Result<bool, MoveError> {
         let (now, until) = (since_boot(), self.until);
         if self.is_forbidden || now + MARGIN < until {
             return Ok(!self.is_forbidden);
         }
         let (count, left) = self.read(from)?;
-        if left < SECONDS.into() {
-            self.is_forbidden = from.ask(&self.command(SECONDS))? != Reply::Paused;
+        if left < LENGTH {
+            self.is_forbidden = from.ask(&self.command(PAUSE_SECONDS))? != Reply::Paused;
             self.own_count = (!self.is_forbidden).then_some(count + 1);
         }
-        self.until = now + Duration::from_secs(SECONDS.into());
+        self.until = now + LENGTH;
         Ok(!self.is_forbidden && since_boot() < until)
     }
 
-    /// Lets the workers go on, unless somebody else has paused the tube.
-    pub(super) fn end(&mut self, from: &mut Server) -> Result<(), MoveError> {
-        if self.own_count.is_some() && Some(self.read(from)?.0) == self.own_count && !self.is_shared
-        {
-            from.ask(&self.command(0))?;
-        }
-        Ok(())
-    }
-
-    /// The tube's count of `pause-tube` commands, and the seconds that are left of its pause.
-    fn read(&mut self, from: &mut Server) -> Result<(u64, u64), MoveError> {
+    /// The tube's count of `pause-tube` commands, and the whole seconds that are left of its pause.
+    fn read(&mut self, from: &mut Server) -> Result<(u64, Duration), MoveError> {
         let stats = from.fields(&Command::StatsTube(self.tube.clone()))?;
         let count = stats.number("cmd-pause-tube");
-        self.is_shared |= stats.number("pause") > 0 && Some(count) != self.own_count;
-        Ok((count, stats.number("pause-time-left")))
+        let left = Duration::from_secs(stats.number("pause-time-left"));
+        if stats.number("pause") > 0 && Some(count) != self.own_count {
+            self.shared_until = left.saturating_add(since_boot() + Duration::from_secs(1));
+        }
+        Ok((count, left))
     }
 
     fn command(&self, delay: u32) -> Command {

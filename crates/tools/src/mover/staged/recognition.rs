@@ -2,9 +2,12 @@
 //!
 //! A restart changes a server's id and lets it reuse job ids, so the evidence can be ambiguous. No decision may lose a job.
 
-use super::batch::{self, hash_of};
+use std::collections::BTreeMap;
+
+use super::batch;
 use crate::mover::error::MoveError;
 use crate::mover::source::Source;
+use crate::transfer::unconfirmed::hash_of;
 use beanpole_protocol::admin::{StagingJob, TransferStatus};
 
 /// What a server has under the id of a staged job.
@@ -77,22 +80,30 @@ pub(super) fn likenesses(
     source: &mut Source,
     jobs: &[StagingJob],
 ) -> Result<Vec<Likeness>, MoveError> {
-    let (ids, mut all) = (Vec::from_iter(jobs.iter().map(|job| job.id)), Vec::new());
-    while all.len() < jobs.len() {
-        for (job, found) in jobs[all.len()..].iter().zip(batch::read(source, &ids[all.len()..])?) {
-            all.push(match found.filter(|(_, body)| hash_of(body) == job.hash) {
-                Some((stats, _))
-                    if stats.text("tube") == job.tube
-                        && job.age <= with_drift(stats.number("age")) =>
-                {
-                    Likeness::Equal
-                }
-                Some(_) => Likeness::Similar,
-                None => Likeness::Absent,
-            });
+    let stats = source.server.job_stats(&Vec::from_iter(jobs.iter().map(|job| job.id)))?;
+    // beanstalkd shows a job whose body it is still receiving, and a peek at that would look like damage.
+    let complete = jobs.iter().zip(stats).filter(|(_, stats)| stats.text("state") != "invalid");
+    let (complete, ids): (Vec<_>, Vec<_>) = complete.map(|(job, _)| (job, job.id)).unzip();
+    let (mut found, mut read) = (BTreeMap::new(), 0);
+    while read < ids.len() {
+        for peeked in batch::read(source, &ids[read..])? {
+            found.insert(ids[read], likeness(complete[read], peeked));
+            read += 1;
         }
     }
-    Ok(all)
+    Ok(jobs.iter().map(|job| found.get(&job.id).copied().unwrap_or(Likeness::Absent)).collect())
+}
+
+fn likeness(job: &StagingJob, peeked: batch::Peeked) -> Likeness {
+    match peeked.filter(|(_, body)| hash_of(body) == job.hash) {
+        Some((stats, _))
+            if stats.text("tube") == job.tube && job.age <= with_drift(stats.number("age")) =>
+        {
+            Likeness::Equal
+        }
+        Some(_) => Likeness::Similar,
+        None => Likeness::Absent,
+    }
 }
 
 /// The most seconds that another server's clock may have counted meanwhile.

@@ -1,21 +1,19 @@
-//! Moves the jobs of one tube in one state, batch by batch and in their order.
+//! Moves the jobs of one tube in one state, batch by batch and in their order. `course` makes the decisions.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Staged;
 use super::batch::{self, Deletion, Found};
-use super::index::{Index, Key, Line, place_of};
-use super::pause::Pause;
+use super::course::{Course, Ending, Fate, Tally, stretches};
+use super::pause::Keeper;
 use crate::mover::error::{MoveError, Outcome};
-use crate::mover::source::{ATTEMPTS_MAX, Source};
-use crate::transfer::{Report, State};
-use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingRefusal};
+use crate::mover::scan::{Key, Line, place_of};
+use crate::mover::source::Source;
+use crate::transfer::unconfirmed::{fingerprint, hash_of};
+use crate::transfer::{Report, State, TransferError, listed};
+use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
 use beanpole_protocol::{Command, Reply};
 use beanpole_system::clock::since_boot;
-
-/// The fewest jobs that a batch tries. It tries twice as many as the last one has settled.
-const BATCH_JOBS_MIN: usize = 2;
 
 /// After this time, a turn ends with its next batch. New ready jobs reach no worker while their tube is paused.
 const TURN_MAX: Duration = Duration::from_secs(1);
@@ -25,173 +23,229 @@ struct Turn<'a> {
     source: &'a mut Source,
     report: &'a mut Report,
     line: &'a Line,
-    pause: Pause,
+}
 
-    /// The target takes no more of these jobs for now.
-    is_refused: bool,
+/// How far a turn goes.
+#[derive(Clone, Copy)]
+enum Limit<'a> {
+    /// Until this boot time.
+    Deadline(Duration),
+    /// Until none of these leftovers is ahead.
+    Leftovers(&'a [Key]),
 }
 
 impl Staged<'_> {
-    /// Moves about `left` jobs of a line, so that busy producers do not keep the command from other tubes. Returns whether
-    /// the target has refused the rest.
+    /// Moves about so many jobs of a line. Returns whether the target has refused the rest.
     pub(super) fn take_turn(
         &mut self,
         (source, report): (&mut Source, &mut Report),
         line: &Line,
-        mut left: u64,
+        jobs: u64,
     ) -> Outcome<bool> {
-        let ((tube, state), end) = (line, since_boot() + TURN_MAX);
-        let turn = &mut Turn { source, report, line, pause: Pause::new(tube), is_refused: false };
-        let (mut last_head, mut attempts) = (None, 0);
-        let mut size =
-            if self.refused.remove(line).is_some() { BATCH_JOBS_MIN } else { STAGING_ITEMS_MAX };
-        while left > 0 && !turn.is_refused && !self.is_stopped.load(Ordering::Relaxed) {
-            turn.pause.renew(&mut turn.source.server)?;
+        let course = Course::new(jobs, self.refused.contains_key(line));
+        let limit = Limit::Deadline(since_boot() + TURN_MAX);
+        let ending = self.move_in_order(&mut Turn { source, report, line }, course, limit)?;
+        Ok(ending == Ending::Refused)
+    }
+
+    /// Moves leftovers of a line, after the ready jobs that precede them. If the target refuses those, the leftovers overtake
+    /// them, because a worker at the source would otherwise run a job that is going to be published.
+    pub(super) fn move_leftovers(
+        &mut self,
+        (source, report): (&mut Source, &mut Report),
+        line: &Line,
+        mut keys: Vec<Key>,
+    ) -> Outcome<()> {
+        let turn = &mut Turn { source, report, line };
+        if line.1 == State::Ready {
+            let course = Course::new(turn.count()?, false);
+            self.move_in_order(turn, course, Limit::Leftovers(&keys))?;
+        }
+        keys.retain(|key| self.is_leftover(key.1));
+        keys.sort_unstable();
+        for keys in keys.chunks(STAGING_ITEMS_MAX) {
+            self.pauses.renew(&mut turn.source.server)?;
+            self.move_batch(turn, None, keys)?;
+        }
+        Ok(())
+    }
+
+    fn move_in_order(
+        &mut self,
+        turn: &mut Turn<'_>,
+        mut course: Course,
+        limit: Limit<'_>,
+    ) -> Outcome<Ending> {
+        let (tube, state) = turn.line;
+        turn.source.select(tube, *state)?;
+        while !self.control.is_stopped() {
+            self.pauses.renew(&mut turn.source.server)?;
             let Some(id) = turn.head()? else { break };
-            // A frozen command may be deleting buried jobs too. Those must be published first, to keep the order.
-            if *state == State::Buried
-                && self.leftovers.iter().any(|job| job.is_buried && job.tube == tube.as_str())
+            let head = turn.key_of(id)?;
+            if let Limit::Leftovers(keys) = limit
+                && !keys.iter().any(|key| *key >= head && self.is_leftover(key.1))
             {
-                self.publish_deleted_leftovers(turn.source, turn.report)?;
-                size = 1;
-            }
-            let head = place_of(&turn.source.server.fields(&Command::StatsJob(id))?)
-                .map_or((0, id), |(_, key)| key);
-            let (keys, too_big) = (self.candidates(turn, head, size)?, self.too_big.len());
-            let known = self.index.count(turn.line);
-            let moved = self.move_batch(turn, head, &keys)?;
-            if moved > 0 && since_boot() >= end {
                 break;
             }
-            // Jobs that were moved or have gone leave the index.
-            let settled = known - self.index.count(line) + self.too_big.len() - too_big;
-            size = (2 * settled as usize).clamp(BATCH_JOBS_MIN, STAGING_ITEMS_MAX);
-            // Another head means that a worker has taken a job, if this has not.
-            let has_new_head = last_head.replace(id).is_some_and(|last| last != id);
-            left = left.saturating_sub((moved as u64).max(has_new_head.into()));
-            attempts = if settled > 0 || has_new_head { 0 } else { attempts + 1 };
-            if attempts == ATTEMPTS_MAX {
-                // Servers answer NOT_FOUND without the permission.
-                let server = &turn.source.server;
-                return Err(server.refused_in(tube, &Command::Delete(id), &Reply::NotFound).into());
+            let tally = self.move_from_head(turn, head, course.batch_jobs)?;
+            let is_late = matches!(limit, Limit::Deadline(deadline) if since_boot() >= deadline);
+            match course.after_batch(id, tally, is_late) {
+                None => {}
+                Some(Ending::Forbidden) => {
+                    let (server, delete) = (&turn.source.server, Command::Delete(id));
+                    return Err(server.refused_in(tube, &delete, &Reply::NotFound).into());
+                }
+                Some(ending) => return Ok(ending),
             }
         }
-        turn.pause.end(&mut turn.source.server)?;
-        Ok(turn.is_refused)
+        Ok(Ending::Done)
     }
 
-    fn is_leftover(&self, id: u64) -> bool {
-        self.leftovers.iter().any(|job| job.id == id)
-    }
-
-    /// The jobs that probably follow `head`.
-    fn candidates(
+    /// Moves one batch of the jobs that probably follow `head`.
+    fn move_from_head(
         &mut self,
         turn: &mut Turn<'_>,
         head: Key,
-        size: usize,
-    ) -> Result<Vec<Key>, MoveError> {
-        let (server, line @ (tube, state)) = (&mut turn.source.server, turn.line);
-        self.index.explore(server, line, head)?;
-        let known = |index: &Index| {
-            Vec::from_iter(
-                index.keys(line, head).filter(|key| !self.too_big.contains(key.1)).take(size),
-            )
-        };
-        if self.too_big.contains(head.1) && known(&self.index).is_empty() {
-            self.index.remove_stale(server, line)?;
-            let count = server.fields(&Command::StatsTube(tube.clone()))?.number(state.key());
-            // The total is the highest id, unless the server has restarted.
-            let total = server.fields(&Command::Stats)?.number("total-jobs");
-            self.index.search(server, line, count, [head.1, total])?;
-            turn.report.not_found(tube, count.saturating_sub(self.index.count(line)));
-            turn.is_refused = known(&self.index).is_empty();
+        mut jobs: usize,
+    ) -> Outcome<Tally> {
+        // A frozen command may be deleting buried jobs too. Those must be published first, to keep the order.
+        if self.has_buried_leftovers(turn.line) {
+            self.publish_deleted_leftovers(turn.source, turn.report)?;
+            jobs = 1;
         }
-        Ok(known(&self.index))
+        self.index.explore(&mut turn.source.server, turn.line, head)?;
+        let mut keys = self.candidates(turn.line, head, jobs);
+        if !self.too_big.contains(head.1) {
+            return self.move_batch(turn, Some(head), &keys);
+        }
+        if keys.is_empty() {
+            self.search_behind(turn, head)?;
+            keys = self.candidates(turn.line, head, jobs);
+        }
+        match keys.is_empty() {
+            true => Ok(Tally { is_refused: true, ..Tally::default() }),
+            false => self.move_batch(turn, None, &keys),
+        }
     }
 
-    /// Returns how many jobs it has moved.
-    fn move_batch(&mut self, turn: &mut Turn<'_>, head: Key, keys: &[Key]) -> Outcome<usize> {
-        let head = Some(head).filter(|head| !self.too_big.contains(head.1));
-        let jobs = self.stage(turn, keys)?;
-        let mut deletion = Deletion::default();
+    fn candidates(&self, line: &Line, head: Key, jobs: usize) -> Vec<Key> {
+        self.index.keys(line, head).filter(|key| !self.too_big.contains(key.1)).take(jobs).collect()
+    }
+
+    /// Looks for the jobs that a head hides, because it cannot be moved.
+    fn search_behind(&mut self, turn: &mut Turn<'_>, head: Key) -> Result<(), MoveError> {
+        self.index.remove_stale(&mut turn.source.server, turn.line)?;
+        let count = turn.count()?;
+        // The total is the highest id, unless the server has restarted.
+        let total = turn.source.server.fields(&Command::Stats)?.number("total-jobs");
+        self.index.search(&mut turn.source.server, turn.line, count, [head.1, total])?;
+        turn.report.not_found(&turn.line.0, count.saturating_sub(self.index.count(turn.line)));
+        Ok(())
+    }
+
+    /// Stages, deletes and publishes jobs. Without a `head`, their order at the source is ignored.
+    fn move_batch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        head: Option<Key>,
+        keys: &[Key],
+    ) -> Outcome<Tally> {
+        let (mut tally, mut deletion) = (Tally::default(), Deletion::default());
+        let jobs = self.stage(turn, keys, &mut tally)?;
+        let keeper = Keeper::start(&turn.source.server, [turn.line.0.clone()].into());
         let outcome = self.delete(turn, head, &jobs, &mut deletion);
+        match deletion.has_doubt() {
+            true => self.keeper = Some(keeper),
+            false => drop(keeper),
+        }
         // Also after a failure, so that as few jobs as possible are in doubt.
-        let deleted = Vec::from_iter(deletion.deleted.iter().map(|key| key.1));
-        let stays = |id: &u64| {
-            !deleted.contains(id) && !deletion.unanswered.contains(id) && !self.is_leftover(*id)
-        };
-        let staying = Vec::from_iter(jobs.iter().map(|job| job.key.1).filter(stays));
+        let [published, discarded] = [Fate::Publish, Fate::Discard].map(|fate| {
+            let has_fate = |id: &u64| Fate::of(deletion.answer(*id), self.is_leftover(*id)) == fate;
+            Vec::from_iter(jobs.iter().map(|job| job.key.1).filter(has_fate))
+        });
         self.transfer.stage(deletion.changed)?;
-        self.transfer.publish(&deleted, &staying)?;
-        self.leftovers.retain(|job| !deleted.contains(&job.id));
+        self.transfer.publish(&published, &discarded)?;
+        self.leftovers.retain(|job| !published.contains(&job.id));
         deletion.deleted.iter().for_each(|key| self.index.remove(turn.line, *key));
-        turn.report.arrived(&turn.line.0, turn.line.1, deleted.len() as u64);
+        turn.report.arrived(&turn.line.0, turn.line.1, published.len() as u64);
         outcome?;
-        Ok(deleted.len())
+        Ok(Tally { moved: published.len(), ..tally })
     }
 
-    /// Reads jobs, and returns those that the target has staged.
-    fn stage(&mut self, turn: &mut Turn<'_>, keys: &[Key]) -> Outcome<Vec<Found>> {
+    /// Reads jobs, and returns those that the target has staged. Counts the others in `tally`.
+    fn stage(
+        &mut self,
+        turn: &mut Turn<'_>,
+        keys: &[Key],
+        tally: &mut Tally,
+    ) -> Outcome<Vec<Found>> {
         let (mut found, mut jobs) = (Vec::new(), Vec::new());
-        for (key, peeked) in keys
-            .iter()
-            .zip(batch::read(turn.source, &Vec::from_iter(keys.iter().map(|key| key.1)))?)
-        {
+        let ids = Vec::from_iter(keys.iter().map(|key| key.1));
+        for (key, peeked) in keys.iter().zip(batch::read(turn.source, &ids)?) {
             let Some((stats, body)) =
                 peeked.filter(|(stats, _)| place_of(stats) == Some((turn.line.clone(), *key)))
             else {
                 self.index.remove(turn.line, *key);
+                tally.gone += 1;
                 continue;
             };
             turn.source.warn_of_dead_letter(&stats);
             let mut job = batch::described(&stats);
             if !self.is_leftover(job.id) {
                 (job.bytes, job.hash, job.body) =
-                    (body.len() as u64, batch::hash_of(&body), JobBody(body.into()));
+                    (body.len() as u64, hash_of(&body), JobBody(body.into()));
             }
             jobs.push(job);
             found.push(Found { key: *key, stats });
         }
+        self.require_undelivered(&jobs)?;
         let refused = self.transfer.stage(jobs)?;
-        found.retain(|Found { key: (_, id), .. }| {
-            let Some(why) = refused.get(id) else { return true };
+        for (id, why) in ids.iter().filter_map(|id| refused.get_key_value(id)) {
             turn.report.refused(*id, &turn.line.0, *why);
-            match why {
-                StagingRefusal::TooBig => _ = self.too_big.insert(*id),
-                _ => turn.is_refused = true,
+            if *why == StagingRefusal::TooBig {
+                self.note_too_big(*id);
+                tally.too_big += 1;
+            } else {
+                tally.is_refused = true;
             }
-            false
-        });
+        }
+        found.retain(|job| !refused.contains_key(&job.key.1));
         Ok(found)
     }
 
-    /// Deletes staged jobs for as long as they come in the source's order. Where the index cannot prove that, the job must
-    /// have become the head. `head` is `None` if a refused job hides the order.
+    /// Deletes staged jobs for as long as they come in the source's order.
     fn delete(
-        &self,
+        &mut self,
         turn: &mut Turn<'_>,
         head: Option<Key>,
         jobs: &[Found],
         deletion: &mut Deletion,
     ) -> Result<(), MoveError> {
-        let state = turn.line.1;
-        let follows = |one: Key, next: Key| match state {
-            _ if head.is_none() || one == next => true,
-            State::Ready => self.index.are_neighbors(one, next),
-            State::Buried => false,
-            State::Delayed => true,
-        };
-        let (mut last, mut was_paused) = (head.unwrap_or_default(), true);
-        for run in jobs.chunk_by(|one, next| follows(one.key, next.key)) {
-            was_paused &= turn.pause.renew(&mut turn.source.server)?;
-            if !follows(last, run[0].key) && turn.head()? != Some(run[0].key.1) {
+        let keys = Vec::from_iter(jobs.iter().map(|job| job.key));
+        let stretches =
+            stretches(turn.line.1, head, &keys, |one, next| self.index.are_neighbors(one, next));
+        let mut was_paused = true;
+        for stretch in stretches {
+            let jobs = &jobs[stretch.jobs];
+            was_paused &= self.pauses.renew(&mut turn.source.server)?;
+            if stretch.must_be_head && turn.head()? != Some(jobs[0].key.1) {
                 break;
             }
-            deletion.delete(&mut turn.source.server, run, was_paused)?;
-            last = run[run.len() - 1].key;
+            deletion.delete(&mut turn.source.server, jobs, was_paused)?;
         }
         Ok(())
+    }
+
+    /// Fails if `move --resume` has published any of these jobs while their source was away.
+    fn require_undelivered(&self, jobs: &[StagingJob]) -> Result<(), TransferError> {
+        let is_delivered =
+            |job: &&StagingJob| self.delivered.contains(&fingerprint(job.id, job.hash));
+        let ids = listed(jobs.iter().filter(is_delivered).map(|job| job.id));
+        if ids.is_empty() { Ok(()) } else { Err(TransferError::SourceReturned(ids)) }
+    }
+
+    fn is_leftover(&self, id: u64) -> bool {
+        self.leftovers.iter().any(|job| job.id == id)
     }
 }
 
@@ -201,5 +255,17 @@ impl Turn<'_> {
             Reply::Found { id, .. } => Some(id),
             _ => None,
         })
+    }
+
+    /// A job that has just left gets a key that sorts early.
+    fn key_of(&mut self, id: u64) -> Result<Key, MoveError> {
+        let stats = self.source.server.fields(&Command::StatsJob(id))?;
+        Ok(place_of(&stats).map_or((0, id), |(_, key)| key))
+    }
+
+    /// How many jobs the line has now.
+    fn count(&mut self) -> Result<u64, MoveError> {
+        let (tube, state) = self.line;
+        Ok(self.source.server.fields(&Command::StatsTube(tube.clone()))?.number(state.key()))
     }
 }
