@@ -111,3 +111,40 @@ fn a_queue_knows_its_own_import_and_takes_no_other_for_it() {
         assert!(ended.code == Some(code) && format!("{ended:?}").contains(words), "{ended:?}");
     }
 }
+
+/// Runs an import by puts that fails after the first of two jobs. Returns the command without its address, and its output.
+fn fail_halfway(scene: &Scene, binlog: &std::path::Path) -> Option<(String, String)> {
+    let (mut server, _) = source(Target::Beanstalkd, Some(binlog))?;
+    for name in ["a", "b"] {
+        put(&mut server.connect(), name, (1, 0), 0);
+    }
+    server.kill();
+    let line = format!("import --from {} --to", binlog.display());
+    scene.expect("tube set default max_jobs=1", 0, "");
+    let ended = scene.expect(&format!("{line} {}", scene.target.address(0)), 1, "OUT_OF_MEMORY");
+    scene.expect("tube set default max_jobs=9", 0, "");
+    Some((line, ended.stdout))
+}
+
+#[test]
+fn an_import_by_puts_says_where_to_repeat_it() {
+    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
+    let Some((line, said)) = fail_halfway(&scene, dir.path()) else { return };
+    let journal = scene.host.path("beanpole-import").canonicalize().unwrap();
+    let advice = format!("only {} has its progress.", journal.display());
+    assert!(said.contains(&format!("{advice} It starts with the first job")), "{said}");
+    scene.expect(&format!("{line} {}", scene.target.address(0)), 0, &format!("{advice}\n"));
+    assert_eq!(scene.take_jobs(), ["a ready 1 1", "b ready 1 1"]);
+}
+
+#[test]
+fn an_import_by_puts_is_not_begun_again_without_its_address() {
+    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
+    let Some((line, _)) = fail_halfway(&scene, dir.path()) else { return };
+    // The member has another name for its client port than the operator had.
+    let (path, address) = (scene.host.path("beanpole-import"), scene.target.address(0).to_string());
+    let journal = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(&path, journal.replace(&address, "127.0.0.1:11310")).unwrap();
+    scene.expect(&line, 1, "Continue it with --to 127.0.0.1:11310.");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}

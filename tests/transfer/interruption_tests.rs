@@ -225,13 +225,7 @@ fn inject(
         }
         Fault::CloseTerminal => process.signal(Signal::HUP).expect("it runs"),
         Fault::CutConnection => {}
-        Fault::KillLeader => {
-            let leader = scene.target.leader();
-            scene.target.kill(leader);
-            scene.trap.release(false);
-            scene.target.restart(leader);
-            scene.target.wait_in_step();
-        }
+        Fault::KillLeader => scene.restart_leader(),
         Fault::RestartSource => restart(),
         Fault::SecondCommand => drop(scene.run(line)),
     }

@@ -4,8 +4,8 @@ use rustix::process::Signal;
 
 use super::scene::{Scene, bury, put, source, take_jobs};
 use crate::support::{
-    Client, ClusterOptions, PATIENCE, Random, Server, Target, cluster_options, wait_for_log,
-    wait_until,
+    Client, ClusterOptions, MEMBER, Machine, PATIENCE, Random, Server, Target, cluster_options,
+    free_port, wait_for_log, wait_until,
 };
 
 /// A target, a source, and the command that moves the jobs through the trap.
@@ -325,4 +325,134 @@ fn a_frozen_move_publishes_nothing_that_another_has_moved_from_the_restarted_sou
     scene.trap.release(true);
     frozen.wait_for_end(PATIENCE).expect("it ends");
     assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
+fn a_move_says_that_a_saved_id_can_name_another_job() {
+    let (scene, _server, _, line) = start(Target::Beanpole).unwrap();
+    scene.expect(&line, 0, "can name another job afterwards. Only `beanpole import --data-dir`");
+}
+
+#[test]
+fn a_paused_tube_is_named_before_its_jobs_are_moved() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    let warning = "paused at the source: default.";
+    client.expect("pause-tube default 3600", "PAUSED");
+    put(&mut client, "a", (1, 0), 0);
+    let mut process = scene.start(&line, &["\"stage\""], 0);
+    assert!(scene.host.log().contains(warning));
+    let said = scene.expect(&format!("{line} --dry-run"), 0, warning).stderr;
+    scene.expect(
+        said.split('`').nth(1).unwrap().replace('\'', "").trim_start_matches("beanpole "),
+        0,
+        "",
+    );
+    scene.trap.release(true);
+    assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
+    assert_eq!(scene.host.log().matches(warning).count(), 1);
+    scene.target.client(0).expect("reserve-with-timeout 0", "TIMED_OUT");
+}
+
+#[test]
+fn an_administrator_without_other_permissions_cannot_move_a_cluster_into_itself() {
+    let ((member, _server), app) = (Machine::created(""), Machine::new());
+    let token = member.invite(&format!("--agent app --allow put=* work=* look=* {MEMBER}"));
+    let address = format!("127.0.0.1:{}", free_port());
+    let line = format!("agent --join {token} --foreground --listen {address}");
+    let _agent = app.start(&line, "ready, listening");
+    let operator = member.log_in(&format!("--admin ops {MEMBER}"));
+    member.output(&format!("token set ops --allow admin {MEMBER}"));
+    member.output(&format!("tube put mail a {MEMBER}"));
+    let ended = operator.run(&format!("move --from {address} --profile default"));
+    assert!(ended.code == Some(1) && ended.stderr.contains("members of one cluster"), "{ended:?}");
+    let other = Scene::new(1);
+    put(&mut other.target.client(0), "a", (1, 0), 0);
+    let line = format!("move --from {} --profile default", other.target.address(0));
+    assert_eq!(operator.json(&line)["jobs"], 1);
+}
+
+/// Returns a producer that is halfway through the body of the job with this id.
+fn begin_put(server: &mut Server, id: u64) -> Client {
+    let (mut producer, mut observer) = (server.connect(), server.connect());
+    producer.send(b"put 1 0 77 1000\r\nhalf").expect("the server reads");
+    wait_until("the put has begun", PATIENCE, || {
+        observer.ask(&format!("stats-job {id}")).is_ok_and(|it| it.contains("state: invalid"))
+    });
+    producer
+}
+
+#[test]
+fn a_dry_run_skips_a_job_that_is_still_being_put() {
+    let Some((scene, mut server, mut client, line)) = start(Target::Beanstalkd) else { return };
+    put(&mut client, "a", (1, 0), 0);
+    let _producer = begin_put(&mut server, 2);
+    put(&mut client, "big", (1, 0), 200_001);
+    scene.expect(&format!("{line} --dry-run"), 0, "Too big for the target: job 3 ");
+}
+
+#[test]
+fn a_job_that_is_still_being_put_is_not_taken_for_a_damaged_leftover() {
+    let Some((scene, mut server, mut client, line)) = start(Target::Beanstalkd) else { return };
+    let id = put(&mut client, "old", (1, 0), 0);
+    scene.interrupt(&line, &["delete "], 1);
+    server.restart();
+    let _producer = begin_put(&mut server, id);
+    scene.expect(&line, 0, "Moved: 1.");
+}
+
+#[test]
+fn a_move_by_puts_names_the_jobs_in_doubt_and_says_how_to_repeat_it() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    let line = format!("{line} --to {}", scene.target.address(0));
+    put(&mut client, "a", (1, 0), 0);
+    let mut process = scene.start(&format!("{line} --follow"), &["delete "], 0);
+    scene.trap.release(false);
+    assert_eq!(process.wait_for_end(PATIENCE).unwrap().code(), Some(69));
+    let log = scene.host.log();
+    assert!(log.contains("Keep workers away") && log.contains("Their ids at the source: 1\n"));
+    wait_until("the job is ready", PATIENCE, || client.ask("peek-ready").unwrap() != "NOT_FOUND");
+    scene.expect(&line, 0, "Moved: 1.");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
+fn leftovers_are_not_left_to_workers_behind_a_job_that_the_target_refuses() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "left", (5, 0), 0);
+    scene.interrupt(&line, &["delete "], 0);
+    put(&mut client, "urgent", (1, 0), 0);
+    put(&mut scene.target.client(0), "own", (1, 0), 0);
+    scene.expect("tube set default max_jobs=1", 0, "");
+    scene.expect(&line, 1, "has reached its max_jobs");
+    assert_eq!(take_jobs(&mut client), ["urgent ready 1 6"]);
+    assert_eq!(scene.take_jobs(), ["own ready 1 3", "left ready 5 4"]);
+}
+
+#[test]
+#[ignore = "long: .ci/run transfers"]
+fn a_tube_stays_paused_while_a_batch_is_in_doubt_and_either_server_hangs() {
+    let (mut scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "a", (1, 0), 0);
+    let mut process = scene.start(&line, &["delete "], 0);
+    client.expect("reserve-with-timeout 7", "TIMED_OUT");
+    scene.target.freeze(0);
+    scene.trap.release(false);
+    client.expect("reserve-with-timeout 7", "TIMED_OUT");
+    scene.target.thaw(0);
+    assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
+#[ignore = "long: .ci/run transfers"]
+fn a_delay_does_not_grow_while_a_move_waits_for_its_target() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "a", (1, 1000), 0);
+    let mut process = scene.start(&line, &["\"stage\""], 0);
+    std::thread::sleep(std::time::Duration::from_secs(8));
+    scene.trap.release(true);
+    assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
+    let stats = scene.target.client(0).expect_prefix("stats-job 1", "OK ");
+    let delay = stats.lines().find_map(|it| it.strip_prefix("delay: ")?.parse::<u32>().ok());
+    assert!(delay.is_some_and(|it| (900..=994).contains(&it)), "{stats}");
 }

@@ -82,6 +82,15 @@ impl Scene {
         self.trap.release(false);
     }
 
+    /// Kills the leader, cuts the connection in the trap, and waits until that member is back.
+    pub(super) fn restart_leader(&mut self) {
+        let leader = self.target.leader();
+        self.target.kill(leader);
+        self.trap.release(false);
+        self.target.restart(leader);
+        self.target.wait_in_step();
+    }
+
     /// Removes the jobs of the target's tube `default`, and describes them.
     pub(super) fn take_jobs(&self) -> Vec<String> {
         take_jobs(&mut self.target.client(0))
