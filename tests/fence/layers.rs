@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-const ARCHITECTURE: &str = include_str!("../../docs/ARCHITECTURE.md");
+const ARCHITECTURE: &str = include_str!("../../docs/internals/ARCHITECTURE.md");
 
 /// The names of all packages that a build of `package` needs.
 fn needed(package: &str, flags: &[&str]) -> Vec<String> {

@@ -122,7 +122,7 @@ fn a_backup_of_a_cluster_is_restored_with_failure_records_schedules_pauses_and_c
 /// As in `generator/queue_scenes.py`.
 const PADDINGS_MIN: usize = 100;
 
-/// Only overlapping writes leave these records. See "Write-ahead log" in `docs/STORAGE.md`.
+/// Only overlapping writes leave these records. See "Write-ahead log" in `docs/internals/STORAGE.md`.
 fn padding_records(left: &Left) -> usize {
     let is_padding = |head: &&[u8]| head.starts_with(b"rec1") && head.ends_with(&[9, 0, 0, 0]);
     let files = fs::read_dir(left.data(1).join("wal")).expect("there is a log");

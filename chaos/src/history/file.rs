@@ -1,7 +1,7 @@
 //! Writes and reads histories. A file has one JSON object on each line, the head first.
 //!
 //! The other lines have the order in which they were written, and are sorted when they are read. Every line
-//! ends with a line feed: if the last one does not, the writer was killed. `docs/TESTING.md` shows a line of
+//! ends with a line feed: if the last one does not, the writer was killed. `docs/internals/TESTING.md` shows a line of
 //! each kind.
 
 use std::fs::File;
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn the_lines_in_the_documentation_are_read() {
-        let text = include_str!("../../../docs/TESTING.md");
+        let text = include_str!("../../../docs/internals/TESTING.md");
         let examples = text.lines().filter(|line| line.starts_with("    {\""));
         let lines: Vec<Line> = examples
             .map(|line| serde_json::from_str(line).expect("it is a line of a history"))

@@ -68,7 +68,7 @@ const CALM: u64 = 20;
 const SHORT: u64 = 30;
 const LONG: u64 = 60;
 
-/// All bugs with a run. No run of this length would find the server's other planted bugs: docs/TESTING.md
+/// All bugs with a run. No run of this length would find the server's other planted bugs: docs/internals/TESTING.md
 /// says why.
 const PLANTS: &[Plant] = &[
     plant("ack-before-sync", 1, SHORT, &[Kind::PowerLoss]),

@@ -1,5 +1,5 @@
 //! The list of planted bugs: each with its name, what it breaks, and the invariants (Q1..Q21, see
-//! docs/TESTING.md) that are expected to notice.
+//! docs/internals/TESTING.md) that are expected to notice.
 
 /// Makes the enum and its table of one list.
 macro_rules! bugs {

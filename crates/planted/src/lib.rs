@@ -103,10 +103,10 @@ mod tests {
 
     #[test]
     fn every_bug_is_in_the_handbook() {
-        let handbook = include_str!("../../../docs/TESTING.md");
+        let handbook = include_str!("../../../docs/internals/TESTING.md");
         for bug in Bug::ALL {
             let row = format!("| `{}` | {} | {} |", bug.name(), bug.breaks(), bug.caught_by());
-            assert!(handbook.contains(&row), "docs/TESTING.md lacks this row:\n{row}");
+            assert!(handbook.contains(&row), "docs/internals/TESTING.md lacks this row:\n{row}");
         }
     }
 
