@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 38] = [
+const COVERAGE: [&str; 39] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -41,6 +41,7 @@ const COVERAGE: [&str; 38] = [
     "put of a worker outlasted --fail-after",
     "quitters round",
     "rate limit reached",
+    "reserve held for the next entry",
     "restart without a quorum",
     "retry round",
     "revocation round",

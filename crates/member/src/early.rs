@@ -96,6 +96,16 @@ impl Sequenced {
         }
     }
 
+    /// Records that the next entry, which ends with `last`, holds reserves. Statistics count waiters, so their reads
+    /// require that entry.
+    pub(crate) fn add_waits(&mut self, last: &Part) {
+        let Part::Ops { member, incarnation, first, ops } = last else { return };
+        let signature = Signature { member: *member, incarnation: *incarnation };
+        let end = End { signature, number: OpNumber(first.0 + ops.len() as u64 - 1) };
+        self.count += 1;
+        self.by_slot = [Some((self.count, end)); SLOTS];
+    }
+
     pub(crate) fn all_proposed(&mut self) {
         (self.proposed, self.is_awaited) = (self.count, false);
     }

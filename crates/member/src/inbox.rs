@@ -173,6 +173,10 @@ impl Inbox {
         self.changed.notify_waiters();
     }
 
+    pub(crate) fn hold_waits(&self, last: &Part) {
+        self.inner.lock().sequenced.add_waits(last);
+    }
+
     pub(crate) fn is_awaited(&self) -> bool {
         self.inner.lock().sequenced.is_awaited
     }

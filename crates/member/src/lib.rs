@@ -22,6 +22,7 @@ pub mod early;
 pub mod elections;
 pub mod ends;
 pub mod failure_detector;
+mod idle_reserves;
 pub mod inbox;
 pub mod incarnation;
 pub mod leadership;

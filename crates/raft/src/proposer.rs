@@ -2,7 +2,7 @@
 //! member leads.
 //!
 //! This is group commit, in a single task: a few proposals are in flight, and the next batch fills
-//! while the log syncs them. No client ever waits for a batching timer. When no ops are pending,
+//! while the log syncs them. No job ever waits for a batching timer. When no ops are pending,
 //! the task proposes an empty batch at the queue's next deadline, so that delays and TTRs expire.
 
 use std::collections::VecDeque;
@@ -30,6 +30,7 @@ use beanpole_member::prechecked::Prechecked;
 use beanpole_member::reachability::Reachability;
 use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
 use beanpole_storage::wal::WRITES_IN_FLIGHT_MAX;
+use beanpole_system::simulated::reached;
 
 /// Up to this many proposals may be in flight regardless of their size. More would make entries
 /// smaller, and each entry wakes threads on every member.
@@ -333,7 +334,7 @@ impl<'a> Term<'a> {
             return Some((batch, false));
         }
         self.gather(now);
-        let is_advance = self.away_at.is_none() && !self.next.is_due(&self.proposer.inbox, now);
+        let is_advance = self.away_at.is_none() && !self.is_next_due(now);
         let must_wait = self.is_advancing || now < self.paused_until;
         if is_advance && (must_wait || !self.proposer.is_due(now)) {
             return None;
@@ -344,6 +345,26 @@ impl<'a> Term<'a> {
             outbox.wake();
         }
         (is_advance || !parts.is_empty()).then_some((Batch { now, parts }, is_advance))
+    }
+
+    /// True if the next entry must be proposed now. Otherwise it is empty, or held.
+    fn is_next_due(&mut self, now: LogicalTime) -> bool {
+        let Proposer { replica, inbox, .. } = self.proposer;
+        if !self.next.is_due(inbox, now) {
+            return false;
+        }
+        // An entry in flight may bring a job. A single server needs no fsync for a reserve, and would gain little.
+        let is_held = self.in_flight.is_empty()
+            && !self.is_alone()
+            && replica.with_state(|state| self.next.hold_reserves(inbox, &state.queue, now));
+        if is_held {
+            reached("reserve held for the next entry");
+        }
+        !is_held
+    }
+
+    fn is_alone(&self) -> bool {
+        self.metrics.borrow_watched().membership_config.nodes().count() == 1
     }
 
     /// Takes the parts of the next entry.
@@ -399,13 +420,12 @@ impl<'a> Term<'a> {
     /// True if `batch` may be acknowledged before its fsync. See
     /// [`beanpole_member::deferred_sync`].
     fn may_defer_sync(&self, batch: &Batch) -> bool {
-        let is_alone = || self.metrics.borrow_watched().membership_config.nodes().count() == 1;
         let oldest = self.in_flight.front().map(|proposal| proposal.at);
         let may_be_lost = || {
             self.proposer.replica.with_state(|state| may_defer_sync(batch, &state.queue, oldest))
         };
         let knows_rules = || !self.in_flight.iter().any(|proposal| proposal.has_rules);
-        has_only_deferrable_ops(batch) && is_alone() && knows_rules() && may_be_lost()
+        has_only_deferrable_ops(batch) && self.is_alone() && knows_rules() && may_be_lost()
     }
 
     async fn next_event(&mut self, now: LogicalTime) -> Event {
