@@ -37,9 +37,6 @@ class Callback
 function boot_workload(): void
 {
     use_database();
-    require './timeout.php';
-    // The workers of Laravel 9 and later need this service.
-    app()->bind(Illuminate\Contracts\Foundation\MaintenanceMode::class, Illuminate\Foundation\FileBasedMaintenanceMode::class);
     // A batch adds jobs within a transaction, during which SQLite would lock out the other workers.
     if ($kind = getenv('KIND')) {
         file_exists("$kind.sqlite") || copy('database.sqlite', "$kind.sqlite");

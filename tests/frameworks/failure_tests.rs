@@ -75,7 +75,7 @@ fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn a_handler_that_takes_three_ttrs_runs_once() {
+fn symfony_runs_a_handler_that_takes_three_ttrs_once() {
     if !Framework::Symfony.is_installed() {
         return;
     }
@@ -105,7 +105,7 @@ fn leave_retry(site: &Site) {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn a_message_rests_in_the_failure_transport_without_an_alert() {
+fn symfony_keeps_a_message_in_the_failure_transport_without_an_alert() {
     if !Framework::Symfony.is_installed() {
         return;
     }

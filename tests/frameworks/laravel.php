@@ -1,5 +1,5 @@
 <?php
-// A minimal Laravel application, run by `artisan`. The included files come from docs/CLIENTS.md.
+// A minimal Laravel application, run by `artisan`. The included files come from docs/LARAVEL.md.
 
 use Illuminate\Contracts;
 use Illuminate\Foundation;
@@ -50,6 +50,8 @@ class Kernel extends Foundation\Console\Kernel
 $app = new Foundation\Application(__DIR__);
 $app->singleton(Contracts\Console\Kernel::class, Kernel::class);
 $app->singleton(Contracts\Debug\ExceptionHandler::class, Foundation\Exceptions\Handler::class);
+// The workers of Laravel 9 and later need this service.
+$app->bind(Contracts\Foundation\MaintenanceMode::class, Foundation\FileBasedMaintenanceMode::class);
 $app->afterBootstrapping(Foundation\Bootstrap\LoadConfiguration::class, fn () => config([
     'app.providers' => [
         Illuminate\Bus\BusServiceProvider::class,

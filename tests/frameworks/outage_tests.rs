@@ -21,7 +21,7 @@ fn deploy(workload: &str) -> (Cluster, Site, String) {
     let port = free_port();
     let site = Site::install(Framework::Laravel, port, workload);
     Framework::Laravel.set_tube(site.dir(), TUBE);
-    site.write("failover.php", &format!("<?php return [{}];", snippet("// Retry and fall back")));
+    site.add_fallback();
     let members = [0, 1, 2].map(|at| cluster.address(at).to_string()).join(",");
     let agent =
         format!("beanpole agent --members {members} --listen 127.0.0.1:{port} --fail-after 5s");
@@ -72,6 +72,7 @@ fn a_producer_falls_back_during_an_outage_and_continues_in_its_tube() {
     wait_for_dispatches(&site, "beanstalkd");
     assert!(finish(&mut site, producer) <= 1, "only the put in flight may reach both queues");
     let errors = site.read("errors");
+    assert!(errors.contains("DrainingException"), "{errors}");
     assert!(errors.lines().skip(1).all(|it| it.ends_with("DrainingException")), "{errors}");
 }
 
@@ -112,7 +113,6 @@ fn chains_and_batches_run_each_job_once_through_an_outage_while_web_requests_fai
         return;
     }
     let (mut cluster, site, command) = deploy("chains.php");
-    site.write("timeout.php", &format!("<?php {}", snippet("// Outwait the agent")));
     let _agent = start_agent(&site, &command);
     let kinds = ["chain", "batch", "callback"];
     let _workers = kinds.map(|kind| {

@@ -30,7 +30,10 @@ const RESTARTS: [Restart; 5] = [
 fn laravel_processes_every_job_across_restarts() {
     if Framework::Laravel.is_installed() {
         let shown = process_jobs(Framework::Laravel).console("queue:monitor mail.send");
-        assert!(shown.contains("| mail.send | 0 "), "{shown}");
+        // Laravel 8 prints a table, and later versions a list.
+        let words = Vec::from_iter(shown.split_whitespace().filter(|it| !it.starts_with('.')));
+        let is_empty = |size| words.join(" ").contains(size);
+        assert!(is_empty("| mail.send | 0 ") || is_empty("mail.send [0] OK"), "{shown}");
     }
 }
 

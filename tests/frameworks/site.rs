@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::repository_file;
+use beanpole_chaos::testbed::manual::{repository_file, snippet};
 use beanpole_chaos::testbed::php;
 use tempfile::TempDir;
 
@@ -31,6 +31,15 @@ impl Site {
             php::write(dir.path(), to, &repository_file(&format!("tests/frameworks/{from}")));
         }
         Self { worker: None, framework, port, dir }
+    }
+
+    /// Adds the manual's fallback to the database, which the workload `fallback.php` uses.
+    pub(super) fn add_fallback(&self) {
+        self.write(
+            "failover.php",
+            &format!("<?php return [{}];", snippet("// Retry and fall back")),
+        );
+        self.write("every-queue.php", &format!("<?php {}", snippet("// Work on every queue")));
     }
 
     pub(super) fn dir(&self) -> &Path {

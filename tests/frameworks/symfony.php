@@ -1,5 +1,5 @@
 <?php
-// A minimal Symfony application, run by `bin/console`. messenger.yaml comes from docs/CLIENTS.md.
+// A minimal Symfony application, run by `bin/console`. messenger.yaml comes from docs/SYMFONY.md.
 
 namespace App\Message;
 
@@ -88,7 +88,7 @@ class Kernel extends HttpKernel\Kernel
 
 $kernel = new Kernel('prod', false);
 $console = new FrameworkBundle\Console\Application($kernel);
-$console->add((new Command('produce'))->setCode(
-    fn () => produce($kernel->getContainer()->get(Handler::class)->dispatch(...))
-));
+$console->addCommands([(new Command('produce'))->setCode(
+    fn () => produce($kernel->getContainer()->get(Handler::class)->dispatch(...)) ?? Command::SUCCESS
+)]);
 $console->run();

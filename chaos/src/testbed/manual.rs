@@ -3,17 +3,21 @@
 use std::fs;
 use std::path::Path;
 
-/// The code block of docs/CLIENTS.md whose first line starts with `title`, without that line.
+/// The pages with the recipes for applications.
+const RECIPE_PAGES: [&str; 4] =
+    ["docs/CLIENTS.md", "docs/LARAVEL.md", "docs/SYMFONY.md", "docs/RECIPES.md"];
+
+/// The first code block of the recipes whose first line starts with `title`, without that line.
 ///
 /// # Panics
 ///
 /// There is none.
 pub fn snippet(title: &str) -> String {
-    let manual = repository_file("docs/CLIENTS.md");
+    let manual = RECIPE_PAGES.map(repository_file).concat();
     let mut blocks = manual.split("```").skip(1).step_by(2);
     let found =
         blocks.find_map(|block| block.split_once('\n')?.1.strip_prefix(title)?.split_once('\n'));
-    found.unwrap_or_else(|| panic!("docs/CLIENTS.md has no code block `{title}`")).1.to_owned()
+    found.unwrap_or_else(|| panic!("{RECIPE_PAGES:?} have no code block `{title}`")).1.to_owned()
 }
 
 /// Like [`snippet`], with `port` instead of the agent's default port.

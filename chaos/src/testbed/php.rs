@@ -29,7 +29,11 @@ pub fn install_laravel(dir: &Path, port: u16) {
     write(dir, "config/app.php", "<?php return [];");
     write(dir, "config/queue.php", &format!("<?php return [{queue}];"));
     let provider = snippet("// app/Providers/AppServiceProvider.php");
-    write(dir, "reportable.php", &format!("<?php {provider}"));
+    let (current, older) =
+        (snippet("// Outwait the agent"), snippet("// Refresh the watched tubes"));
+    let is_current = r"class_exists(Pheanstalk\Values\Timeout::class)";
+    let boot = format!("<?php {provider} if ({is_current}) {{ {current} }} else {{ {older} }}");
+    write(dir, "reportable.php", &boot);
 }
 
 /// Writes a file of the application in `dir`.
