@@ -112,10 +112,11 @@ impl HostLock {
         let address = || decision.address.as_ref().expect("a plan with this step has an address");
         for step in &decision.steps {
             match step {
-                Step::Redeem { is_aside } => {
+                Step::Redeem { has_other_data } => {
                     let (token, cluster) = invited();
-                    let (reply, secret) =
-                        cluster.redeem(token, if *is_aside { &root } else { &dir }, None).await?;
+                    let (reply, secret) = cluster
+                        .redeem(token, if *has_other_data { &root } else { &dir }, None)
+                        .await?;
                     claim = secret;
                     applied.settings =
                         material.receive(cluster.ca.clone(), Reply::Access(reply))?;

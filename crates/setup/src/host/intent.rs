@@ -96,10 +96,11 @@ pub(super) struct Neighbor {
 /// A command can be interrupted after each step, and is then planned anew.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Spends a use of the invitation, and fetches the cluster's keys. The claim `is_aside` while the credentials
-    /// belong to other data, where it would say that this data came with the invitation.
+    /// Spends a use of the invitation, and fetches the cluster's keys.
     Redeem {
-        is_aside: bool,
+        /// The host still has a queue that did not come with this invitation. The claim is then saved outside the
+        /// credentials, because a repeated command would otherwise take that queue for the inviting cluster's.
+        has_other_data: bool,
     },
     /// Saves the claim on the invitation.
     Claim,

@@ -95,7 +95,7 @@ impl Model {
         let offered =
             || cluster.clone().or_else(|| backup.as_ref()?.lineage.clone()).unwrap_or_default();
         match step {
-            Step::Draft { .. } | Step::Commit | Step::Redeem { is_aside: true } => {}
+            Step::Draft { .. } | Step::Commit | Step::Redeem { has_other_data: true } => {}
             Step::Redeem { .. } | Step::Claim => {
                 if let Intent::Join(join) = &command.intent {
                     files.claims.insert(join.invitation.clone());

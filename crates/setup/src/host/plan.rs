@@ -108,7 +108,8 @@ fn join(intent: &Join, state: &HostState, offered: &Offered) -> Planned {
     offered.status.as_ref().and_then(obstacle).map_or(Ok(()), |why| Err(Refusal::Members(why)))?;
     let joined = write(Mark::Invitation, invitation);
     let mut steps = vec![Step::Redeem {
-        is_aside: state.queue != Queue::None && !state.credentials.claims.contains(invitation),
+        has_other_data: state.queue != Queue::None
+            && !state.credentials.claims.contains(invitation),
     }];
     if !must_start {
         // The server that waits here has already loaded its keys.
@@ -186,18 +187,21 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
     let keys = if intent.is_trial { KeySource::Trial } else { key_source(backup, state) };
     if keys != KeySource::Trial {
         let is_called = offered.neighbors.as_ref().is_some_and(|it| it.caller.is_some());
-        // Only the hosts of a declared cluster follow a new CA, whichever backup it comes with.
+        let has_old_keys = keys != KeySource::New;
         let is_harmed = |it: &Neighbor| {
             let is_of_backup = it.cluster == backup.cluster
                 || backup.lineage.iter().any(|known| descends(known, it));
             // A member before 0.5.0 does not say whether it is declared.
             let may_be_declared =
                 it.lineage.is_declared || it.cluster.is_empty() && intent.is_declared;
-            is_of_backup && (keys != KeySource::New || may_be_declared)
-                || intent.is_declared && it.lineage.is_declared && is_called
-                || is_own(it, state, keys == KeySource::Local)
+            // Invited hosts follow only the old keys, but declared ones also follow a new CA.
+            let loses_its_hosts = is_of_backup && (has_old_keys || may_be_declared);
+            // Declared hosts follow one of their peers, whichever backup it has restored.
+            let has_this_peer = intent.is_declared && it.lineage.is_declared && is_called;
+            let has_this_member = is_own(it, state, keys == KeySource::Local);
+            loses_its_hosts || has_this_peer || has_this_member
         };
-        require_no_quorum(Some(address), is_harmed, keys != KeySource::New, offered)?;
+        require_no_quorum(Some(address), is_harmed, has_old_keys, offered)?;
     }
     let mut steps = vec![Step::Draft { has_queue: true }];
     steps.extend(restored_keys(keys, backup, state, offered));
