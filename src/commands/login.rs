@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
 use super::declared::DeclaredArguments;
-use super::exit::{Step, print, setup_failed, usage};
+use super::exit::{Step, print, say_now, setup_failed, usage};
 use super::values::TOKEN_HELP;
 use beanpole_setup::{JoinToken, Profile, Role, SetupError};
 
@@ -36,8 +36,17 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         let dir = profile_dir(&self.profile).map_err(usage)?;
+        let before = Profile::open(dir.clone()).map(|it| it.listed_addresses()).unwrap_or_default();
         let mut profile = block_on(self.join(&dir)).map_err(setup_failed)?;
         profile.keep_addresses(&self.server).map_err(setup_failed)?;
+        let shares_a_member = profile.listed_addresses().iter().any(|it| before.contains(it));
+        if !before.is_empty() && !shares_a_member {
+            say_now(&format!(
+                "warning: this has replaced your login to the cluster at {}. If you still need that cluster, log in to it \
+                 again with --profile and a new name",
+                before.join(", ")
+            ));
+        }
         let (name, dir) = (profile.credentials.name(), dir.display().to_string());
         print(&match self.json {
             true => format!("{}\n", json!({"name": name, "profile": dir})),

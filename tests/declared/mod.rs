@@ -5,3 +5,4 @@ mod disaster_tests;
 mod membership_tests;
 mod mistake_tests;
 mod scene;
+mod stranger_tests;

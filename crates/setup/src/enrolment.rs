@@ -64,12 +64,18 @@ pub(crate) async fn admit(
     let (place, address) =
         (dir.0.canonicalize().unwrap_or_else(|_| dir.0.clone()), cluster.addresses[0].clone());
     let place = place.display();
+    // Only the same secret suggests that a declared cluster with another CA was restored from the known one.
+    let saved_token = dir.find_lossy(TOKEN)?.unwrap_or_default();
+    let has_same_secret =
+        saved_token.split_whitespace().nth(1) == Some(cluster.credentials.token());
     let offered = cluster.lineage().await;
+    let has_other_keys = compare_keys(&known, &offered) == Relation::Unrelated;
     // Whoever has a replaced CA can claim any generation. Only a new invitation or a declared secret vouches for that.
     let relation = match compare(&known, &offered) {
         Relation::Successor if !is_invited_anew && !offered.is_declared => {
             compare_keys(&known, &offered)
         }
+        Relation::Successor if has_other_keys && !has_same_secret => Relation::Unrelated,
         relation => relation,
     };
     match (relation, leaving) {
@@ -84,6 +90,7 @@ pub(crate) async fn admit(
             ))
         }),
         (Relation::Superseded, _) if is_invited_anew && answering_member(dir).await.is_none() => Ok(cluster),
+        (Relation::Superseded, _) if has_other_keys => Err(other_cluster(&address, &place.to_string(), leaving)),
         (Relation::Superseded, _) => Err(SetupError::Refused(format!(
             "{address} belongs to a cluster that a restore or recovery has superseded. If it is the right one, delete \
              all files in {place}/, and start again"
@@ -99,6 +106,22 @@ pub(crate) async fn admit(
             }
         },
     }
+}
+
+/// Refuses a declared cluster that cannot have been restored from the known one. It may be unrelated, or have formed from
+/// empty disks, so its generation does not show that it was superseded.
+fn other_cluster(address: &str, place: &str, leaving: Leaving) -> SetupError {
+    let next_step = match leaving {
+        Leaving::ForUnrelated => {
+            "To use both clusters, repeat this command with --profile and a new name"
+        }
+        Leaving::IfGone | Leaving::Always => {
+            "Check --peers. To move the agent anyway, and leave the jobs of its cluster behind, start it once with --force"
+        }
+    };
+    SetupError::Refused(format!(
+        "{address} belongs to another cluster than the credentials in {place}, which are unchanged. {next_step}"
+    ))
 }
 
 /// A member of the profile's cluster that is running.
