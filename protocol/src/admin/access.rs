@@ -211,6 +211,14 @@ pub struct PermissionsReport {
     pub cancelled: Vec<String>,
     /// How many other hosts were invited under the same name, and keep other permissions.
     pub others_count: u64,
+    /// Whether a token loses the permission `admin`.
+    pub was_admin: bool,
+    /// The fleets that admit no more hosts, because their invitations are cancelled.
+    pub closed_fleets: Vec<String>,
+    /// The tokens from a former administrator, or from the same invitation, which keep their permissions.
+    pub remaining: Vec<String>,
+    /// The open invitations that its holder may know, and that give other permissions.
+    pub open: Vec<String>,
 }
 
 /// What a revocation has ended, and what it has not. Each list has names.

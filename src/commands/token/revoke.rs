@@ -20,6 +20,13 @@ use beanpole_protocol::admin::{
 /// How long it may take to find out who uses the token.
 const USE_LIMIT: Duration = Duration::from_secs(2);
 
+/// `token set` says the same when it demotes an administrator.
+pub(super) const CLOSED_FLEETS_NOTE: &str =
+    " (no host can join: invite them again, and update their launch templates)";
+pub(super) const REMAINING_NOTE: &str = " (from the same operator or invitation)";
+pub(super) const FORMER_ADMIN_ADVICE: &str = "an administrator may have added members or copied the cluster's keys: check \
+    `beanpole cluster status`, and run `beanpole cluster rotate`";
+
 /// Revoke a token with its certificate and its open invitations, or an invitation, on all members
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -85,12 +92,8 @@ fn described(name: &str, report: &Revocation) -> String {
     let lists = [
         ("also revoked", besides(&report.revoked), ""),
         ("cancelled invitations", besides(&report.cancelled), ""),
-        (
-            "fleets without an invitation",
-            report.closed_fleets.clone(),
-            " (no host can join: invite them again, and update their launch templates)",
-        ),
-        ("still valid", report.remaining.clone(), " (from the same operator or invitation)"),
+        ("fleets without an invitation", report.closed_fleets.clone(), CLOSED_FLEETS_NOTE),
+        ("still valid", report.remaining.clone(), REMAINING_NOTE),
         (
             "still open",
             report.open.clone(),
@@ -115,10 +118,7 @@ fn described(name: &str, report: &Revocation) -> String {
         ));
     }
     if report.was_admin {
-        lines.push(
-            "an administrator may have added members or copied the cluster's keys: check `beanpole cluster status`, \
-             and run `beanpole cluster rotate`".to_owned(),
-        );
+        lines.push(FORMER_ADMIN_ADVICE.to_owned());
     }
     lines.join("\n")
 }

@@ -5,6 +5,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use clap::Args;
 use serde_json::json;
 
+use super::revoke::{CLOSED_FLEETS_NOTE, FORMER_ADMIN_ADVICE, REMAINING_NOTE};
 use crate::commands::announcement::note_missing_put;
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
@@ -13,6 +14,9 @@ use crate::commands::values::{is_yes, read_right};
 use beanpole_admin::table::shown;
 use beanpole_admin::{AtMember, is_unsupported};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply, Request};
+
+const OPEN_NOTE: &str = " (these invitations keep their permissions, and a client that knows one can join again: revoke \
+    it to prevent that)";
 
 /// Replace the permissions of a host, an operator or a fleet, without a restart
 #[derive(Debug, Args)]
@@ -116,15 +120,18 @@ impl Arguments {
             ));
         }
         let lists = [
-            ("added", &report.gained),
-            ("removed", &report.lost),
-            ("cancelled invitations", &report.cancelled),
+            ("added", &report.gained, ""),
+            ("removed", &report.lost, ""),
+            ("cancelled invitations", &report.cancelled, ""),
+            ("fleets without an invitation", &report.closed_fleets, CLOSED_FLEETS_NOTE),
+            ("still valid", &report.remaining, REMAINING_NOTE),
+            ("still open", &report.open, OPEN_NOTE),
         ];
         lines.extend(
             lists
                 .iter()
-                .filter(|(_, it)| !it.is_empty())
-                .map(|(title, it)| format!("{title}: {}", it.join(" "))),
+                .filter(|(_, it, _)| !it.is_empty())
+                .map(|(title, it, note)| format!("{title}: {}{note}", it.join(" "))),
         );
         if report.lost.iter().any(|it| it.contains('=')) {
             let closes = if is_plan { "would close" } else { "closes" };
@@ -143,6 +150,7 @@ impl Arguments {
         if report.others_count > 0 {
             lines.push(format!("Other hosts that were invited as {name} keep their permissions: pass --all to change them too."));
         }
+        lines.extend(report.was_admin.then(|| FORMER_ADMIN_ADVICE.to_owned()));
         lines.join("\n")
     }
 }

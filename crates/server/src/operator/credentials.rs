@@ -16,7 +16,7 @@ use beanpole_queue::{CredentialBook, CredentialsChange, TokenRecord};
 pub(super) use self::draft::{
     FLEET_ENTRIES_MAX, Facts, RECORDS_PER_LIMIT, idle_of, is_issuer, is_stale, uses_left,
 };
-pub(super) use self::permissions::{LISTED_MAX, permissions_report, rights_of};
+pub(super) use self::permissions::{LISTED_MAX, add_consequences, permissions_report, rights_of};
 pub(super) use self::revocation::{nothing_to_revoke, revocation};
 
 /// The change for a request, and the name of the entry that it is about. A request that has been carried out already

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tokio::time::sleep;
 
 use super::access::is_declared_name;
-use super::credentials::{LISTED_MAX, permissions_report, rights_of};
+use super::credentials::{LISTED_MAX, add_consequences, permissions_report, revocation, rights_of};
 use super::state::{Operator, SLICE_PAUSE};
 use crate::access::Right;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply};
@@ -35,6 +35,11 @@ impl Operator {
         let book = self.credentials();
         let (change, allow) = self.decide(&book, request)?;
         let mut report = permissions_report(&book, &change, (name, allow));
+        let is_group = matches!(request, AccessRequest::SetPermissions { all: true, .. })
+            || !book.entries.contains_key(name);
+        if let Some(revocation) = revocation(&book, (name, is_group), self.wall_seconds()) {
+            add_consequences(&mut report, &book, &change, revocation);
+        }
         if !report.lost.is_empty() {
             self.find_closed_workers(&change, &mut report).await;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::draft::{Draft, checked_permissions, is_host_of};
 use crate::access::{Right, Rights};
-use beanpole_protocol::admin::PermissionsReport;
+use beanpole_protocol::admin::{PermissionsReport, Revocation};
 use beanpole_queue::{Credential, CredentialBook, CredentialsChange};
 
 /// The most items in a list of the report, so that it fits into a message.
@@ -103,4 +103,27 @@ pub(in crate::operator) fn permissions_report(
     report.lost = lost.into_iter().take(LISTED_MAX).collect();
     report.allow = allow;
     report
+}
+
+/// Adds what the `change` has in common with a `revocation` of the same tokens.
+pub(in crate::operator) fn add_consequences(
+    report: &mut PermissionsReport,
+    book: &CredentialBook,
+    change: &CredentialsChange,
+    revocation: Revocation,
+) {
+    let is_admin = Rights::read(report.allow.split_whitespace()).is_ok_and(|it| it.is_admin());
+    // An administrator gains nothing by an invitation.
+    if is_admin {
+        return;
+    }
+    let is_untouched = |name: &String| change.entries.iter().all(|(own, _)| own != name);
+    let invitations = revocation.cancelled.into_iter().chain(revocation.open).filter(is_untouched);
+    report.open =
+        invitations.filter(|it| book.entries[it].allow != report.allow).take(LISTED_MAX).collect();
+    if revocation.was_admin {
+        report.was_admin = true;
+        report.closed_fleets = revocation.closed_fleets;
+        report.remaining = revocation.remaining.into_iter().take(LISTED_MAX).collect();
+    }
 }
