@@ -155,7 +155,7 @@ fn tubes_are_paused_and_go_on() {
         Reply::Done { text } => text,
         other => panic!("{other:?}"),
     };
-    assert_eq!(pause("mail.*", 600), "2 tubes are paused for 600 s");
+    assert!(pause("mail.*", 600).starts_with("2 tubes are paused for 600 s. A pattern covers"));
     let Reply::Tubes(page) = ask(dir, &Request::Tubes(TubesRequest::default())) else {
         panic!("no tubes")
     };

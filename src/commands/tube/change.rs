@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{
-    FailedSelection, JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged,
-    JobsRequest, PAGE_MAX, TubesRequest,
+    FailedSelection, JobChange, JobChangeRequest, JobSelection, JobSort, JobState, JobStatus,
+    JobsChanged, JobsRequest, PAGE_MAX, TubesRequest,
 };
 use beanpole_protocol::{TubeName, TubePattern};
 
@@ -96,6 +96,9 @@ pub(super) struct Count {
     /// The number with its tubes, for people.
     #[serde(skip)]
     pub(super) text: String,
+    /// The numbers by state, to follow a sentence. It is empty if only one state is selected.
+    #[serde(skip)]
+    by_state: String,
 }
 
 impl Change {
@@ -133,23 +136,24 @@ pub(super) async fn change(
 ) -> Result<Outcome, RequestError> {
     let selection = changeable(selection, &change)?;
     warn_of_failed_jobs(member, &selection, &change).await;
+    warn_of_job_id(member, &selection).await;
     let done = done(&change);
     if is_dry_run {
         let count = count(member, &selection, &change).await?;
         return Ok(Outcome::DryRun(Count {
-            text: format!("{} would be {done}", count.text),
+            text: format!("{} would be {done}{}", count.text, count.by_state),
             ..count
         }));
     }
     if !is_confirmed {
-        let count = count(member, &selection, &change).await?.text;
+        let Count { text: count, by_state, .. } = count(member, &selection, &change).await?;
         if !stdin().is_terminal() {
             let reason = format!(
-                "{count} would be {done}, but this is not a terminal: pass --yes to confirm"
+                "{count} would be {done}{by_state}, but this is not a terminal: pass --yes to confirm"
             );
             return Err(RequestError::Refused(reason));
         }
-        say(&format!("{count} will be {done}. Continue? [y/N] "));
+        say(&format!("{count} will be {done}{by_state}. Continue? [y/N] "));
         if !is_yes(&mut stdin().lock()) {
             return Err(RequestError::Refused("not confirmed: nothing was changed".to_owned()));
         }
@@ -164,6 +168,17 @@ pub(super) async fn change(
         say("warning: a repeated command starts over, and copies these jobs a second time\n");
     }
     ended.map(|()| Outcome::Changed { changed, done })
+}
+
+/// A number is a valid name, but without such a tube it was probably meant as the id of a job.
+async fn warn_of_job_id(member: &Member, selection: &JobSelection) {
+    let Ok(id) = selection.tubes.parse::<u64>() else { return };
+    let request = TubesRequest { pattern: selection.tubes.clone(), ..TubesRequest::default() };
+    if member.client.first_tubes(request, 1).await.is_ok_and(|it| it.tubes.is_empty()) {
+        say(&format!(
+            "warning: there is no tube {id}. If you mean job {id}, pass --id {id} instead\n"
+        ));
+    }
 }
 
 async fn warn_of_failed_jobs(member: &Member, selection: &JobSelection, change: &JobChange) {
@@ -249,7 +264,7 @@ fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelectio
         return Err(RequestError::Refused(format!("too many ids: at most {PAGE_MAX} are allowed")));
     }
     if let Some(state) = selection.states.iter().find(|state| !possible.contains(state)) {
-        let state = format!("{state:?}").to_lowercase();
+        let state = state_name(*state);
         return Err(RequestError::Refused(format!("{state} jobs cannot be {}", done(change))));
     }
     let states = if selection.states.is_empty() { possible.to_vec() } else { selection.states };
@@ -266,10 +281,13 @@ async fn count(
     let is_unfiltered = ids.is_empty() && older_than.is_none() && contains.is_none();
     let skips_unknown = matches!(change, JobChange::Retry { unknown_to: None });
     let mut at_least = "";
+    let mut by_state = String::new();
     let count = match failed {
         None if is_unfiltered => {
             let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
             let found = member.client.first_tubes(request, usize::MAX).await?.tubes;
+            by_state =
+                count_by_state(states, |state| found.iter().map(|tube| tube.jobs(&[state])).sum());
             found.iter().map(|tube| tube.jobs(states)).sum()
         }
         Some(failed) if is_unfiltered && states == change.states() => {
@@ -281,6 +299,12 @@ async fn count(
             let request = JobsRequest { selection, sort, after: None, ..JobsRequest::default() };
             let found = member.jobs(request, COUNTED_MAX).await?;
             at_least = if found.next.is_some() { "at least " } else { "" };
+            // Failed jobs, and jobs that are named by their ids, are meant in any state.
+            if failed.is_none() && ids.is_empty() {
+                by_state = count_by_state(states, |state| {
+                    found.jobs.iter().filter(|job| job.state == state).count() as u64
+                });
+            }
             let has_origin =
                 |job: &JobStatus| job.failure.as_ref().is_some_and(|it| it.origin.is_some());
             found.jobs.iter().filter(|job| !skips_unknown || has_origin(job)).count() as u64
@@ -290,7 +314,24 @@ async fn count(
     let noun = if count == 1 { "job" } else { "jobs" };
     let place = if tubes.is_empty() { String::new() } else { format!(" of {tubes}") };
     let text = format!("{at_least}{count} {noun}{place}");
-    Ok(Count { jobs: count, is_lower_bound: !at_least.is_empty(), text })
+    Ok(Count { jobs: count, is_lower_bound: !at_least.is_empty(), text, by_state })
+}
+
+/// A total alone would hide that `kick`, unlike the command of that name in the protocol, takes delayed jobs along with buried ones.
+fn count_by_state(states: &[JobState], jobs_in: impl Fn(JobState) -> u64) -> String {
+    let counts = states.iter().map(|state| (jobs_in(*state), state_name(*state)));
+    let parts: Vec<_> = counts
+        .filter(|(jobs, _)| *jobs > 0)
+        .map(|(jobs, state)| format!("{jobs} {state}"))
+        .collect();
+    match states.len() > 1 && !parts.is_empty() {
+        true => format!(" ({}; --state selects by state)", parts.join(", ")),
+        false => String::new(),
+    }
+}
+
+fn state_name(state: JobState) -> String {
+    format!("{state:?}").to_lowercase()
 }
 
 /// What happens to the jobs.
@@ -307,8 +348,6 @@ fn done(change: &JobChange) -> String {
 
 #[cfg(test)]
 mod tests {
-    use beanpole_protocol::admin::JobState;
-
     use super::*;
 
     #[test]

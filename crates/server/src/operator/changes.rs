@@ -196,6 +196,10 @@ impl Operator {
             &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
             _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
         };
+        if *seconds > 0 && pattern.name().is_none() {
+            text += ". A pattern covers only the tubes that exist now, and an empty tube may not exist: pause each \
+                     tube or pool that must stop by its name";
+        }
         if is_unknown && changed > 0 {
             text += &format!(
                 ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
