@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::Value;
 
+use super::file::pasted_character;
 use beanpole_peers::{Declaration, DeclaredClient, DeclaredSecret, MEMBER_TOKEN_NAME};
 use beanpole_protocol::{Credentials, TubePattern, canonical_rule};
 use beanpole_server::access::Rights;
@@ -82,7 +83,11 @@ fn read(path: &Path) -> Result<File, String> {
     toml::from_str(&text).map_err(|error: toml::de::Error| {
         // Its own text quotes the line, where somebody may have put a secret.
         let line = text[..error.span().map_or(0, |it| it.start)].matches('\n').count() + 1;
-        format!("line {line}: {}", error.message())
+        format!(
+            "line {line}: {}{}",
+            error.message(),
+            pasted_character(&text, line).unwrap_or_default()
+        )
     })
 }
 

@@ -97,7 +97,7 @@ pub enum ConfigError {
         key: &'static str,
     },
     /// A setting does nothing without another.
-    #[error("{key} needs {other}")]
+    #[error("{key} needs {other}{}", how_to_satisfy(key))]
     Needs {
         /// Its key.
         key: &'static str,
@@ -193,5 +193,15 @@ impl ConfigError {
             Self::Located { error, .. } => error.is_about_listening(),
             other => matches!(other, Self::Port(_) | Self::Listen { .. }),
         }
+    }
+}
+
+/// Completes the text of [`ConfigError::Needs`].
+fn how_to_satisfy(key: &str) -> &'static str {
+    match key {
+        "console" => {
+            ", because it is served on that port: pass --metrics 11380, or set metrics = \"11380\" in the configuration file"
+        }
+        _ => ": set both, or neither",
     }
 }

@@ -118,7 +118,29 @@ fn syntax_fault(text: &str, error: &toml::de::Error) -> Fault {
         Some(better) => format!("cannot parse {shown:?}; write {better}"),
         None => format!("cannot parse {shown:?}: {}", error.message().replace('\n', ", ")),
     };
-    (line, why)
+    (line, why + &pasted_character(text, line).unwrap_or_default())
+}
+
+/// Names a character from a web page or a word processor, which makes a line invalid although it looks right. The result
+/// continues the error for that line.
+pub(super) fn pasted_character(text: &str, line: usize) -> Option<String> {
+    let before_comment = text.split('\n').nth(line - 1)?.split('#').next()?;
+    before_comment.chars().zip(1..).find_map(|(character, column): (char, usize)| {
+        let (what, fix) = match character {
+            '\u{A0}' | '\u{202F}' => ("a non-breaking space", "replace it with a plain space"),
+            '\u{2000}'..='\u{200A}' | '\u{3000}' => {
+                ("a typographic space", "replace it with a plain space")
+            }
+            '\u{200B}'..='\u{200F}' | '\u{2060}' | '\u{FEFF}' => {
+                ("an invisible character", "delete it")
+            }
+            '“' | '”' | '„' | '‘' | '’' => {
+                ("a typographic quote", "replace it with a plain quote")
+            }
+            _ => return None,
+        };
+        Some(format!(" (column {column} has {what}: {fix})"))
+    })
 }
 
 /// The line as valid TOML, if its value has a meaning. In most cases only quotes are missing.

@@ -7,6 +7,10 @@ use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose};
 use x509_parser::time::ASN1Time;
 
+/// Either side can have the wrong CA, so both get the same advice.
+const UNTRUSTED_CA_ADVICE: &str = "Check that both hosts belong to the same cluster, and have the same CA (--tls-ca). If \
+    a restore has replaced the CA, invite the host or log in again";
+
 /// A TLS error. The cause of the [`io::Error`] of a [`Stream`](crate::Stream).
 #[derive(Debug)]
 pub struct Failure(pub(super) Error);
@@ -36,6 +40,9 @@ impl fmt::Display for Failure {
                     CertificateError::ExpiredContext { time, .. }
                     | CertificateError::NotValidYetContext { time, .. } => {
                         write!(f, " (local clock: {})", date(*time))
+                    }
+                    CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                        write!(f, ". {UNTRUSTED_CA_ADVICE}")
                     }
                     _ => Ok(()),
                 }
@@ -88,7 +95,9 @@ fn alerted(alert: AlertDescription, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let why = match alert {
         AlertDescription::CertificateExpired => "expired or not yet valid",
         AlertDescription::CertificateRevoked => "revoked",
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => "untrusted CA",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            &format!("untrusted CA. {UNTRUSTED_CA_ADVICE}")
+        }
         AlertDescription::UnsupportedCertificate => "wrong extended key usage",
         AlertDescription::BadCertificate => "wrong host name, or malformed",
         AlertDescription::CertificateUnknown => "see the peer's log",

@@ -181,8 +181,11 @@ async fn who_cannot_prove_its_name_is_refused_with_the_reason() {
 
     let foreign = Files { authority: good().authority, ..other.sign("foreign", |_| {}) };
     let (server, client) = refused(good(), foreign).await;
-    assert_eq!(server, "the peer's certificate is not signed by a trusted CA");
-    assert_eq!(client, "the peer rejected our certificate: untrusted CA");
+    let advice = server
+        .strip_prefix("the peer's certificate is not signed by a trusted CA. ")
+        .expect(&server);
+    assert!(advice.contains("--tls-ca") && advice.contains("invite the host"), "{advice}");
+    assert_eq!(client, format!("the peer rejected our certificate: untrusted CA. {advice}"));
 
     let misnamed = ours.sign("misnamed", |params| {
         params.subject_alt_names =

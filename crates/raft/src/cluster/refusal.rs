@@ -52,7 +52,7 @@ pub enum Refusal {
     BothThere { address: String, newcomer: u64, member: u64 },
     #[error("invalid address {0}: expected HOST:PORT")]
     NoAddress(String),
-    #[error("cannot add {address}: {source}")]
+    #[error("cannot add {address}: {source}{}", checks_after(source))]
     Join { address: String, source: link::DialError },
     #[error(
         "{address} is member {member}, which was permanently removed: empty its data directory \
@@ -108,6 +108,18 @@ pub enum Refusal {
     LevelTooLow { needed: u32, way_on: String },
     #[error("Raft rejected the change: {0}; run the command again")]
     Log(String),
+}
+
+/// The next step if nothing has answered at a new member's address. The other errors name their cause.
+fn checks_after(error: &link::DialError) -> &'static str {
+    use link::DialError::{Io, Refused, RefusedAtCachedAddress, TimedOut, Unresolved};
+    match error {
+        Refused | RefusedAtCachedAddress | TimedOut | Unresolved(_) | Io(_) => {
+            ". Check that this is the new member's own address (--address of `join`), that its server is running, \
+             and that no firewall blocks the port"
+        }
+        _ => "",
+    }
 }
 
 impl From<Refusal> for Reply {

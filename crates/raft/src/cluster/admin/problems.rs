@@ -59,7 +59,7 @@ impl Cluster {
             false => format!(
                 "start that member with its own data, or {CHECKS}. Without a quorum, no member can be added. If a \
                  majority is lost for good, {}",
-                setup.how_to_recover()
+                self.how_to_regain_quorum(setup)
             ),
         };
         [
@@ -70,6 +70,21 @@ impl Cluster {
             cut_off_agents(all).into_iter().collect(),
         ]
         .concat()
+    }
+
+    /// The first of two voters can remove the other, which keeps the cluster and all of its jobs. In a declared cluster, the
+    /// peer list decides who is a member.
+    fn how_to_regain_quorum(&self, setup: Setup) -> String {
+        let (roster, own) = (self.roster_in_force(), self.member());
+        let can_continue_alone = roster.is_indispensable(own) && roster.is_first(own);
+        match roster.partner_of(own) {
+            Some(other) if can_continue_alone && !matches!(setup, Setup::Declared) => {
+                format!(
+                    "run `beanpole cluster remove {other}` on member {own}, which has all jobs and continues alone"
+                )
+            }
+            _ => setup.how_to_recover().to_owned(),
+        }
     }
 
     /// Whether this member reaches a majority of the voters, by its `own` findings.
