@@ -16,6 +16,9 @@ use beanpole_console::Console;
 use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
 
+pub(super) const HOW_TO_LOG_IN: &str = "Run `beanpole cluster invite --admin NAME` on a member, and the `login` command \
+    that it prints on the machine with your browser. A single server has its own console: see docs/CONSOLE.md";
+
 /// Serve the web console on this machine, with the name and permissions of your profile
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -33,6 +36,12 @@ impl Arguments {
         let name = self.profile.or_else(|| variable("PROFILE"));
         let name = name.unwrap_or_else(|| DEFAULT_PROFILE.into());
         let dir = profile_dir(name.as_ref()).map_err(usage)?;
+        if !Profile::exists(&dir) {
+            return Err(usage(format!(
+                "there is no profile in {}, and the console needs one, even on a member. {HOW_TO_LOG_IN}",
+                dir.display()
+            )));
+        }
         let profile = open_profile(name).map_err(usage)?;
         logging::start(0, LogFormat::Text);
         let follower = Follower::new(dir, &profile, Profile::member_addresses);

@@ -59,6 +59,14 @@ impl Arguments {
         let (layout, mut choices) = (host.layout(), Choices::default());
         (choices.replaced, choices.is_fresh, choices.is_forced) =
             (self.replace, self.fresh, self.force);
+        // It is only a warning, because the address may belong to a NAT gateway.
+        if !layout.has_data() && !address.is_local() {
+            say_now(&format!(
+                "warning: {} is not an address of this host. --address takes the name of the host that joins, and not \
+                 that of another member. If the command fails, repeat it with this host's name",
+                address.member()
+            ));
+        }
         let Applied { must_start, has_left, previous, settings, .. } =
             block_on(host.join((&address, &token), &choices, self.member.check(layout)?))?;
         configure(&host, &self.member.flags.agreeing_with(&settings, &layout.config), must_start)?;

@@ -22,6 +22,7 @@ pub(crate) mod exit;
 mod following;
 pub(crate) mod health;
 mod help;
+mod hints;
 mod import;
 mod interrupt;
 mod join;
@@ -44,6 +45,7 @@ pub(crate) mod token;
 mod top;
 pub(crate) mod tube;
 pub(crate) mod values;
+mod without_root;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -101,7 +103,7 @@ fn invoke() -> Step {
     let help = match Command::read(&words) {
         Some(Ok(command)) => return command.run(bug),
         Some(Err(error)) if error.use_stderr() => {
-            return Err(usage(UsageError::of_command(&error)));
+            return Err(usage(UsageError::of_command(&hints::with_hint(error, &words))));
         }
         Some(Err(help)) => help.to_string(),
         None if words == ["help"] => server::Arguments::usage(),

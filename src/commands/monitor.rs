@@ -10,6 +10,7 @@ use super::connection::block_on;
 use super::exit::{Step, failed, print, say_now, setup_failed, usage};
 use super::following::{Follower, listen, until_signal};
 use super::values::TOKEN_HELP;
+use super::without_root::confirm_client;
 use crate::http::{LoopbackPort, Scrapes};
 use crate::logging;
 use beanpole_config::{LogFormat, path_parser};
@@ -43,6 +44,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NAME", default_value = "beanpole", value_parser = read_job)]
     job: String,
 
+    /// The format of the log (default: text)
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    log_format: Option<LogFormat>,
+
     /// Run the monitor in this process, even if the systemd unit is installed
     #[arg(long)]
     foreground: bool,
@@ -53,7 +58,8 @@ impl Arguments {
         // systemd sets the variable for the unit's own process.
         let named = self.state_dir.clone();
         let named = named.or_else(|| std::env::var_os("STATE_DIRECTORY").map(PathBuf::from));
-        let is_service = named.is_none() && !self.foreground && Service::MONITOR.is_available();
+        let is_meant_for_unit = named.is_none() && !self.foreground;
+        let is_service = is_meant_for_unit && Service::MONITOR.is_available();
         let dir = match is_service {
             true => Some(Service::MONITOR.dir()),
             false => named.or_else(|| state_dir("monitor")),
@@ -63,8 +69,16 @@ impl Arguments {
         if is_service && address.port() == 0 {
             return Err(usage("the systemd unit needs a fixed port: change --listen"));
         }
+        if is_service && self.log_format.is_some() {
+            return Err(usage(
+                "the systemd unit would not get --log-format: remove it, or pass --foreground",
+            ));
+        }
         let token = self.join.as_deref().map(JoinToken::read_for_monitor).transpose();
         let token = token.map_err(setup_failed)?;
+        if is_meant_for_unit && token.is_some() {
+            confirm_client(Service::MONITOR, &dir).map_err(setup_failed)?;
+        }
         let is_new = token.as_ref().is_some_and(|it| !Profile::has_used(&dir, it));
         let profile = Self::profile(dir.clone(), token.as_ref()).map_err(setup_failed)?;
         if !is_service && is_new && profile.is_followed() {
@@ -73,7 +87,7 @@ impl Arguments {
         }
         if !is_service {
             let _follower = profile.announce_follower();
-            logging::start(0, LogFormat::Text);
+            logging::start(0, self.log_format.unwrap_or(LogFormat::Text));
             return block_on(until_signal(self.serve(address, &dir, &profile)));
         }
         save_address(&dir, address)?;

@@ -9,6 +9,7 @@ use super::announcement::announce;
 use super::connection::block_on;
 use super::exit::{Step, end, keep_files_private, print, say_now, setup_failed, setup_status};
 use super::server;
+use super::without_root::confirm_member;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{
@@ -57,6 +58,7 @@ impl MemberArguments {
         let address = MemberAddress::new(&self.address, self.port)?;
         let layout = Layout::choose(config, data_dir, self.foreground)?;
         self.check(&layout)?;
+        confirm_member(&layout, self.foreground)?;
         if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {
             say_now(
                 "warning: with these paths, the unit beanpole is not used, and the server ends with this command. For \
@@ -192,7 +194,8 @@ pub(super) fn warn_of_foreign(address: &MemberAddress, layout: &Layout) {
     if !address.is_local() {
         say_now(&format!(
             "warning: {} is not an address of this host, so other hosts may be unable to join. If you have mistyped it, \
-             stop the server, delete `address` from {}, and run `beanpole cluster create` with the right one",
+             stop the server, delete `address` from {}, and run `beanpole cluster create` with the right one, and the \
+             same paths and port",
             address.member(),
             layout.config.display()
         ));

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
-use super::exit::{Step, end, print, setup_status, usage};
+use super::exit::{Step, end, print, say_now, setup_status, usage};
 use beanpole_setup::{Profile, Service, SetupError, state_dir};
 
 /// Point the agent, the monitor and the operator's profile on this host at new members
@@ -76,8 +76,13 @@ impl Arguments {
             }
             Some(named) => vec![profile_dir(&named).map_err(usage)?],
             None => {
-                let services =
-                    [Service::AGENT, Service::MONITOR].into_iter().filter(|it| it.is_available());
+                let services = [Service::AGENT, Service::MONITOR];
+                if services.iter().any(|it| it.needs_root() && it.is_active()) {
+                    say_now(
+                        "warning: only root can update this host's agent or monitor: also run this command with sudo",
+                    );
+                }
+                let services = services.into_iter().filter(|it| it.is_available());
                 let own = [
                     profile_dir(DEFAULT_PROFILE.as_ref()).ok(),
                     state_dir("agent"),

@@ -10,6 +10,7 @@ use super::exit::{
 };
 use super::new_cluster::{NewCluster, with_start};
 use super::new_member::{configure, warn_of_foreign};
+use super::without_root::confirm_member;
 use beanpole_config::{
     MemberFlags, PORT_DEFAULT, check_new_member, data_dir_of_server, path_parser, shell_word,
 };
@@ -104,6 +105,7 @@ impl Arguments {
             self.foreground || self.trial,
         );
         let layout = layout.map_err(setup_failed)?;
+        confirm_member(&layout, self.foreground || self.trial).map_err(setup_failed)?;
         let host = HostLock::take(&layout).map_err(setup_failed)?;
         let restored = match &self.address {
             // A member with a name listens on all interfaces.
@@ -224,21 +226,25 @@ impl Arguments {
         outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address));
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
-                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup{} must join \
+                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup must join \
                  again: see Restore in docs/RECOVERY.md.",
                 old.join(", "),
                 address,
-                if matches!(keys, Keys::Local) {
-                    ""
-                } else {
-                    ", or followed a later key rotation,"
-                }
+            );
+        }
+        // Only the operator knows of a later rotation. With these files in place, --again would keep their keys.
+        if matches!(keys, Keys::Unsealed(_)) {
+            outcome.text += &format!(
+                "\nIf you have run `cluster rotate` since this backup, invited hosts refuse its CA. In that case, stop \
+                 this member, move the contents of {} elsewhere, and repeat this command without --recovery-key.",
+                layout.data_dir.display()
             );
         }
         let lost = outcome.json["revoked"].as_array().map_or(0, Vec::len);
         if matches!(keys, Keys::New) && lost > 0 && !old.is_empty() {
-            outcome.text += "\nwarning: the invited hosts that are listed above lose their access. To keep it, stop this \
-                             member, and repeat this command with --recovery-key KEY --again.";
+            outcome.text += "\nwarning: the invited hosts that are listed above lose their access. If you have run `cluster \
+                             rotate` since this backup, no key can prevent that, so invite them again. Otherwise, you can \
+                             stop this member, and repeat this command with --recovery-key KEY --again.";
         }
         Ok(outcome)
     }
@@ -278,7 +284,7 @@ impl Arguments {
             }
             _ => {
                 "Without the recovery key, the cluster has a new CA. Invite each agent, operator and monitor again \
-                 with `beanpole cluster invite`, under its old name."
+                 under its old name, with --agent, --admin or --monitor of `cluster invite`."
             }
         }
     }
@@ -298,7 +304,8 @@ fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFil
             return Err(failed(format!(
                 "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
                      beanpole-recovery-{}. Each `cluster rotate` replaces the key. If you have rotated since this \
-                     backup, your hosts no longer trust its CA, so restore without --recovery-key",
+                     backup, your hosts no longer trust its CA, so do not use the older key. Repeat this command \
+                     without --recovery-key. It then says whether you have to invite the hosts again",
                 sealed.key_id,
                 key.id()
             )));

@@ -42,10 +42,17 @@ impl Service {
 
     /// Whether it is installed, systemd is running, and this process may control it.
     pub fn is_available(self) -> bool {
+        Uid::effective().is_root() && self.is_installed()
+    }
+
+    /// Whether it would be available if this process were run with sudo.
+    pub fn needs_root(self) -> bool {
+        !Uid::effective().is_root() && self.is_installed()
+    }
+
+    fn is_installed(self) -> bool {
         let unit = format!("/lib/systemd/system/{}.service", self.0);
-        Uid::effective().is_root()
-            && Path::new(&unit).exists()
-            && Path::new("/run/systemd/system").exists()
+        Path::new(&unit).exists() && Path::new("/run/systemd/system").exists()
     }
 
     /// Its state directory.

@@ -24,6 +24,7 @@ use super::demo::end_with_parent;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, say_now, setup_failed, usage};
 use super::values::{TOKEN_HELP, seconds_up_to};
+use super::without_root::confirm_client;
 use crate::http::MetricsPort;
 use crate::signals::stop_signals;
 use crate::{logging, reload};
@@ -105,6 +106,10 @@ pub(crate) struct Arguments {
     /// Log each connection
     #[arg(long, short = 'V')]
     pub verbose: bool,
+
+    /// The format of the log (default: text)
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    pub log_format: Option<LogFormat>,
 
     /// The client addresses of the members, separated by commas
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', display_order = 0,
@@ -231,7 +236,7 @@ impl Arguments {
 
     fn start(&self) -> Result<(), Failure> {
         let inherited = Port::inherited(&self.listen).map_err(|error| self.cannot_listen(error))?;
-        logging::start(u8::from(self.verbose), LogFormat::Text);
+        logging::start(u8::from(self.verbose), self.log_format.unwrap_or(LogFormat::Text));
         let (source, is_service) = self.source()?;
         if let Source::Token(dir, token) = &source {
             let is_running = !Profile::has_used(dir, token) && Profile::has_follower(dir);
@@ -319,16 +324,15 @@ impl Arguments {
             || self.metrics.is_some()
             || self.lease != LEASE_SECONDS_DEFAULT
             || self.drain_timeout != DRAIN_SECONDS_DEFAULT
+            || self.log_format.is_some()
             || self.verbose;
         // systemd sets the variable for the unit's own process.
         let named = self
             .state_dir
             .clone()
             .or_else(|| std::env::var_os("STATE_DIRECTORY").map(PathBuf::from));
-        let is_service = self.join.is_some()
-            && named.is_none()
-            && !self.foreground
-            && Service::AGENT.is_available();
+        let is_meant_for_unit = self.join.is_some() && named.is_none() && !self.foreground;
+        let is_service = is_meant_for_unit && Service::AGENT.is_available();
         if is_service && has_flags {
             let why = "the systemd unit takes its options from /etc/beanpole/agent.env: set OPTIONS there, or pass --foreground";
             return Err(SetupError::Invalid(why.to_owned()));
@@ -351,6 +355,9 @@ impl Arguments {
                 Source::Saved(dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?)
             }
         };
+        if is_meant_for_unit && let Source::Token(dir, _) = &source {
+            confirm_client(Service::AGENT, dir)?;
+        }
         Ok((source, is_service))
     }
 

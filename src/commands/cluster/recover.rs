@@ -9,7 +9,7 @@ use crate::commands::exit::{Step, backup_failed, keep_files_private, say, setup_
 use crate::commands::new_cluster::{NewCluster, copy};
 use beanpole_config::{data_dir_of_server, path_parser};
 use beanpole_planted::Bug;
-use beanpole_setup::{HostLock, Layout};
+use beanpole_setup::{HostLock, Layout, Service};
 use beanpole_tools::backup::{self, BackupError};
 
 /// Create a new cluster from a surviving member after permanent loss of quorum
@@ -60,8 +60,13 @@ impl Arguments {
     fn in_place(&self, layout: Layout) -> Step<NewCluster> {
         let dir = &layout.data_dir;
         if !dir.exists() {
+            let sudo = if Service::MEMBER.needs_root() {
+                "repeat this command with sudo, or "
+            } else {
+                ""
+            };
             return Err(usage(format!(
-                "there is no member in {}: pass --config FILE or --data-dir DIR",
+                "there is no member in {}: {sudo}pass --config FILE or --data-dir DIR",
                 dir.display()
             )));
         }

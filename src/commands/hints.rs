@@ -1,0 +1,42 @@
+//! Adds the next step to a usage error, where clap's search for a similar word cannot find it.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue};
+
+use super::console::HOW_TO_LOG_IN;
+
+/// `words` are the arguments that have caused the error.
+pub(super) fn with_hint(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    if let Some(hint) = hint(&error, words) {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
+    }
+    error
+}
+
+fn hint(error: &clap::Error, words: &[OsString]) -> Option<String> {
+    let unknown = error
+        .get(ContextKind::InvalidSubcommand)
+        .or(error.get(ContextKind::InvalidArg))?
+        .to_string();
+    match (words.first()?.to_str()?, unknown.as_str()) {
+        ("tube", "delete" | "remove" | "rm" | "purge") => {
+            let next = words.iter().skip_while(|word| *word != unknown.as_str()).nth(1);
+            Some(match next.and_then(|word| word.to_str()?.parse::<u64>().ok()) {
+                Some(id) => format!(
+                    "to delete job {id}, run `beanpole tube clear --id {id}` with the same options"
+                ),
+                None => {
+                    "`beanpole tube clear` deletes the jobs of a tube, or single jobs with --id"
+                        .to_owned()
+                }
+            })
+        }
+        ("console", "-b" | "--data-dir" | "--config") => {
+            Some(format!("the console needs a profile, even on a member. {HOW_TO_LOG_IN}"))
+        }
+        _ => None,
+    }
+}
