@@ -4,6 +4,7 @@
 mod cluster_tests;
 mod config_tests;
 mod flag_tests;
+mod hint_tests;
 mod host_tests;
 mod line_tests;
 mod log_tests;

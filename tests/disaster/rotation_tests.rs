@@ -1,8 +1,8 @@
 //! Disasters before and after a key rotation.
 
 use super::scene::{
-    App, FOUNDED, JOINED, MEMBER, READY, back_up, heir_of, log_in, recovery_key, remote_status,
-    status,
+    AGENT_INVITATION, App, FOUNDED, JOINED, MEMBER, READY, back_up, heir_of, log_in, recovery_key,
+    remote_status, status,
 };
 use crate::support::Machine;
 use beanpole_admin::ask_to_the_end;
@@ -97,4 +97,28 @@ async fn a_restore_keeps_an_unfinished_rotation_and_invites_nobody() {
     let _server = member.serve(&restore, "a key rotation is unfinished");
     assert!(!member.log().contains(FOUNDED) && !member.log().contains(&key));
     operator.output("cluster rotate --profile default");
+}
+
+#[test]
+fn each_way_to_restore_a_backup_from_before_a_rotation_leads_to_a_working_cluster() {
+    let (lost, mut server) = Machine::created("");
+    let (app, old_key, restore) = (App::join(&lost), recovery_key(&lost), back_up(&lost));
+    lost.output(&format!("cluster rotate --wait 0s {MEMBER}"));
+    app.put();
+    let key = recovery_key(&lost);
+    server.kill();
+
+    let heir = heir_of(&lost);
+    let restore = heir.on_loopback(&restore);
+    heir.expect_harmless_refusal(
+        &format!("{restore} --recovery-key {key}"),
+        "do not use the older key",
+    );
+    heir.serve(&format!("{restore} --recovery-key {old_key}"), FOUNDED).kill();
+    assert!(heir.log().contains("elsewhere, and repeat this command without --recovery-key"));
+    std::fs::rename(heir.data(), heir.path("elsewhere")).unwrap();
+    let _server = heir.serve(&restore, FOUNDED);
+    assert!(heir.log().contains("no key can prevent that, so invite them again"));
+    app.machine.output(&format!("agent --join {} --foreground", heir.invite(AGENT_INVITATION)));
+    app.put();
 }

@@ -1,6 +1,7 @@
 //! Secure clusters made by `cluster create`, `join` and `agent --join`.
 
 mod fleet_tests;
+mod guidance_tests;
 mod interruption_tests;
 mod life_tests;
 mod permission_tests;
