@@ -85,6 +85,10 @@ pub(super) struct Arguments {
     #[arg(long, hide = true)]
     check_restart: bool,
 
+    /// Check only what would make a start fail, including the data directory, and exit
+    #[arg(long, hide = true)]
+    check_start: bool,
+
     #[command(flatten)]
     flags: MemberFlags,
 }
@@ -111,6 +115,9 @@ impl Arguments {
         if self.check_restart {
             return Ok(());
         }
+        if self.check_start {
+            return self.check_start(&member, &peers.declaration());
+        }
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
             self.check(&member, &peers.declaration(), mistakes)?;
@@ -122,6 +129,10 @@ impl Arguments {
         }
         // A declaration that has started 0.4.0 must still start.
         mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
+        // The unit retries while another server has the directory, which is futile if the start would then fail.
+        if matches!(HostLock::require_no_server(&member.layout), Err(SetupError::Refused(_))) {
+            self.check_start(&member, &peers.declaration())?;
+        }
         open_files::raise_limit();
         block_on(async {
             let mut stop = stop_signals().map_err(failed)?;
@@ -190,11 +201,22 @@ impl Arguments {
         if !mistakes.is_empty() {
             return Err(usage(mistakes.join("\n")));
         }
+        self.check_start(member, declaration)
+    }
+
+    /// The part of [`Self::check`] that a start does not tolerate.
+    fn check_start(&self, member: &DeclaredMember, declaration: &Declaration) -> Step {
+        if let Some(why) = &declaration.invalid_table
+            && !member.layout.has_data()
+        {
+            return Err(usage(why));
+        }
         if HostLock::is_interrupted(&member.layout.data_dir) {
             tracing::warn!(target: "beanpole", "the data directory was not checked: the next start has to finish replacing it");
             return Ok(());
         }
-        member.check(peers.len() == 1).map_err(refused).and_then(|()| self.check_conversion(member))
+        let is_alone = declaration.peers.len() == 1;
+        member.check(is_alone).map_err(refused).and_then(|()| self.check_conversion(member))
     }
 
     /// A created member must not silently lose its settings.
