@@ -42,9 +42,10 @@ pub fn back_up_and_prune(
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
     let to = &if keep.is_some() { retention::destination(named)? } else { named.to_owned() };
+    let is_new = to != named || !to.exists();
     let Saved { note, bytes, jobs } = save(member, to, is_stale, out).inspect_err(|_| {
-        if to != named {
-            // The empty directory that claimed the name would look like a backup.
+        if is_new {
+            // An empty directory would look like a backup.
             let _ = rustix::fs::rmdir(to);
         }
     })?;

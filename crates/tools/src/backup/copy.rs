@@ -97,13 +97,19 @@ impl<'a> Target<'a> {
 impl Drop for Target<'_> {
     fn drop(&mut self) {
         if let Self::Directory { disk, dir, is_finished: false, .. } = self {
-            for part in PARTS {
-                // What cannot be removed is no backup, because it has no note.
-                let _ = disk.remove_dir_all(&dir.join(part));
-            }
-            let _ = disk.remove(&dir.join(NOTE).with_extension("new"));
+            discard(disk.as_ref(), dir);
         }
     }
+}
+
+/// Removes the files of a backup that has failed.
+pub(super) fn discard(disk: &dyn Disk, dir: &Path) {
+    // What cannot be removed after this is no backup, because it has no note.
+    let _ = disk.remove(&dir.join(NOTE));
+    for part in PARTS {
+        let _ = disk.remove_dir_all(&dir.join(part));
+    }
+    let _ = disk.remove(&dir.join(NOTE).with_extension("new"));
 }
 
 fn copy(disk: &Arc<dyn Disk>, mut from: impl Read, to: &Path) -> io::Result<()> {

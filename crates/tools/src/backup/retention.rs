@@ -69,7 +69,10 @@ pub(super) fn prune(
         .filter(|(it, _)| it.keys.is_none() || note.keys.is_some())
         .collect();
     older.sort_by_key(|(it, path)| Reverse(rank(it, path)));
-    let abandoned = names.iter().map(|name| dir.join(name)).filter(|it| is_abandoned(it));
+    let abandoned = names
+        .iter()
+        .filter(|name| is_abandoned(&dir.join(name), series(name) == own))
+        .map(|name| dir.join(name));
     let removed = older.into_iter().skip(keep.get() - 1).map(|(_, path)| path).chain(abandoned);
     let remove = |path: PathBuf| match remove(&path) {
         // A concurrent command may be removing it too.
@@ -104,14 +107,19 @@ fn rank(note: &BackupNote, path: &Path) -> impl Ord + use<> {
     (note.entry, note.now_at_ms, path.file_name().map(OsStr::to_owned))
 }
 
-/// Whether a command that was killed has left this directory.
-fn is_abandoned(path: &Path) -> bool {
+/// Whether a command that was killed, or has failed, has left this directory.
+fn is_abandoned(path: &Path, is_in_series: bool) -> bool {
     let is_draft = Unpacked::is_named(path)
         || path.join(NOTE).with_extension("new").exists()
             && !path.join(NOTE).exists()
             && PARTS.iter().any(|part| path.join(part).exists());
+    // Up to 0.5.0, a backup that failed its verification lost only its note.
+    let has_only_parts = |names: Vec<String>| {
+        !names.is_empty() && names.iter().all(|it| PARTS.contains(&it.as_str()))
+    };
+    let is_unverified = is_in_series && RealDisk.list(path).is_ok_and(has_only_parts);
     let is_old = modified(path).is_some_and(|it| it + ABANDONED_SECONDS < wall_ms() / 1000);
-    is_draft && is_old && !path.is_symlink()
+    (is_draft || is_unverified) && is_old && !path.is_symlink()
 }
 
 /// Seconds since 1970.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::archive::{PARTS, STANDARD_STREAM, Unpacked};
+use super::copy::discard;
 use super::download::Asker;
 use super::error::{BackupError, NOTE, failed};
 use super::make::{make, wall_ms};
@@ -98,8 +99,7 @@ fn save_from(
         tar_file(&asker, to, is_stale)?
     } else {
         let note = make(&asker, to, is_stale, out)?;
-        // Without its note, it does not count among the backups to keep.
-        let jobs = verified_jobs(to).inspect_err(|_| drop(RealDisk.remove(&to.join(NOTE))))?;
+        let jobs = verified_jobs(to).inspect_err(|_| discard(&RealDisk, to))?;
         Saved { note, bytes: directory_bytes(to), jobs: Some(jobs) }
     };
     // For metrics. The backup is good without it, and an older release does not know the request.
