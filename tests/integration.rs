@@ -26,6 +26,7 @@ mod interfaces;
 mod memory;
 mod metrics;
 mod moving;
+mod printed;
 mod released;
 mod remote;
 mod restart;

@@ -90,7 +90,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the invitation of a fleet of {{ $labels.job }} expires within a week, or has ended"
-          action: "Repeat its `beanpole cluster invite --fleet`, or no new host can join. If it is meant to end, run `beanpole cluster dismiss fleet-invitation`."
+          action: "Renew it as `beanpole cluster status` advises, or no new host can join. If it is meant to end, run `beanpole cluster dismiss fleet-invitation`."
 
       - alert: BeanpoleCommandsWait
         expr: beanpole_keeps_up == 0 and idelta(beanpole_keeps_up[3m]) == 0 and beanpole_serving == 1

@@ -13,6 +13,7 @@ use beanpole_admin::membership::ADDRESS_ADVICE;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
 use beanpole_system::disk::{is_full, is_shortage};
+use beanpole_system::shell::with_connection;
 use beanpole_system::stderr;
 use beanpole_tools::backup::{BackupError, Outcome};
 use rustix::io::Errno;
@@ -37,7 +38,7 @@ pub(super) type Step<T = ()> = Result<T, ExitCode>;
 /// Prints an error, and returns the status.
 pub(super) fn end(status: u8, error: impl Display) -> ExitCode {
     let program = std::env::args().next().unwrap_or_else(|| "beanpole".to_owned());
-    stderr::print(&format!("{program}: {error}\n"));
+    say(&format!("{program}: {error}"));
     ExitCode::from(status)
 }
 
@@ -122,12 +123,12 @@ fn note_output(written: io::Result<()>) {
 
 /// Prints a text for people. Not to stdout, which may have an archive.
 pub(super) fn say(text: &str) {
-    stderr::print(&format!("{text}\n"));
+    stderr::print(&format!("{}\n", with_connection(text)));
 }
 
 /// Like [`say`], but returns only when the text is written, so that it keeps its place among the lines on stdout.
 pub(super) fn say_now(text: &str) {
-    drop(writeln!(io::stderr(), "{text}"));
+    drop(writeln!(io::stderr(), "{}", with_connection(text)));
 }
 
 /// Lets only the user read new files, because they contain the bodies of jobs.

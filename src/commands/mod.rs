@@ -34,8 +34,11 @@ mod new_cluster;
 mod new_member;
 mod order;
 pub(crate) mod pages;
+mod pasting;
 mod point;
 mod preflight;
+#[cfg(test)]
+mod printed_tests;
 mod recover;
 mod restore;
 pub(crate) mod server;
@@ -50,7 +53,7 @@ mod without_root;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 
 use self::error::UsageError;
 use self::exit::{Step, finish_output, print, usage};
@@ -101,7 +104,10 @@ fn invoke() -> Step {
     let bug = planted::choose(std::env::var_os(planted::VARIABLE).as_deref()).map_err(usage)?;
     let words = order::in_order(std::env::args_os().skip(1).collect(), &Command::tree());
     let help = match Command::read(&words) {
-        Some(Ok(command)) => return command.run(bug),
+        Some(Ok((command, typed))) => {
+            pasting::remember_connection(&typed);
+            return command.run(bug);
+        }
         Some(Err(error)) if error.use_stderr() => {
             return Err(usage(UsageError::of_command(&hints::with_hint(error, &words))));
         }
@@ -119,13 +125,13 @@ impl Command {
     }
 
     /// Parses the arguments of the process, without its name. `None` if they do not begin with a command.
-    fn read(words: &[OsString]) -> Option<Result<Self, clap::Error>> {
+    fn read(words: &[OsString]) -> Option<Result<(Self, ArgMatches), clap::Error>> {
         words.first()?.to_str().is_some_and(Self::has_subcommand).then(|| {
             let line = ["beanpole".into()].into_iter().chain(words.iter().cloned());
             let mut tree = Self::tree();
             let matches = tree.try_get_matches_from_mut(line)?;
             conflicts::check(&mut tree, &matches)?;
-            Self::from_arg_matches(&matches)
+            Ok((Self::from_arg_matches(&matches)?, matches))
         })
     }
 

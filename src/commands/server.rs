@@ -203,7 +203,7 @@ pub(super) fn server_failed(error: &RunError) -> ExitCode {
     let (text, status) = (Chain(error).to_string(), exit_status(error));
     let fix = match status == EXIT_DATA_DIR && text.contains("Permission denied") {
         true => {
-            ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R`"
+            ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R USER: DIR`"
         }
         false => "",
     };

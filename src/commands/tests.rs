@@ -4,7 +4,7 @@ use super::*;
 
 /// Parses `beanpole LINE`, which begins with a command.
 pub(super) fn read(line: &str) -> Result<Command, clap::Error> {
-    Command::read(&words(line)).expect("it is a command")
+    Command::read(&words(line)).expect("it is a command").map(|(command, _)| command)
 }
 
 /// The usage error that `beanpole LINE` prints.

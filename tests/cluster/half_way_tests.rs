@@ -122,7 +122,7 @@ fn one_of_two_goes_on_alone_when_the_other_is_lost_for_good() {
     cluster.wait_for("the loss to be noticed", PATIENCE, |it| it.refuses(0));
     let reason = cluster.change(0, &json!({"do": "transfer", "to": null}));
     let reason = reason.expect_err("nobody could lead");
-    assert!(reason.contains("`remove 2` here"), "{reason}");
+    assert!(reason.contains("`beanpole cluster remove 2` here"), "{reason}");
     let removed = cluster.change(0, &json!({"do": "remove", "member": 2}));
     removed.unwrap_or_else(|why| panic!("remove: {why}\n{}", cluster.logs()));
     cluster.client(0).expect("delete 1", "DELETED");
@@ -172,7 +172,7 @@ fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
     cluster.restart(leader);
     let (is_done, said) = command(&cluster, other, &words).join().expect("it does not panic");
     // The next leader may have given the new member its vote already.
-    if said.contains(&format!("`remove {id}` is enough")) {
+    if said.contains(&format!("`beanpole cluster remove {id}")) && said.contains("` is enough") {
         let removed = cluster.change(other, &json!({"do": "remove", "member": id}));
         removed.unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     } else {

@@ -224,7 +224,10 @@ fn the_only_voter_is_told_why_it_cannot_go() {
     };
     let reason = cluster.replace(0, 1, newcomer).expect_err("it is refused");
     assert!(reason.starts_with("member 1 is the only voter"), "{reason}");
-    assert!(reason.contains("`add ") && reason.contains("`remove 1`"), "{reason}");
+    assert!(
+        reason.contains("`beanpole cluster add ") && reason.contains("`beanpole cluster remove 1`"),
+        "{reason}"
+    );
     let reason = refused(&cluster, json!({"do": "remove", "member": 1}));
     assert_eq!(reason, "member 1 is the only voter and cannot be removed");
     let reason = refused(&cluster, json!({"do": "transfer", "to": null}));

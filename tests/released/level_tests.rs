@@ -291,6 +291,11 @@ fn a_backup_host_is_refused_at_level_4_with_the_command_that_ends_the_upgrade() 
     let _server = host.create("");
     let refused = host.run("cluster invite --backup nightly");
     assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
+    let printed = refused.stderr.split('`').nth(1).unwrap();
+    assert!(host.output("cluster status").contains(&format!("`{printed}`")));
+    host.output(printed.strip_prefix("beanpole ").unwrap());
+    host.output("cluster invite --backup nightly");
+    assert!(!host.output("cluster status").contains("ADVICE (upgrade)"));
 }
 
 /// Three members that have all been upgraded, and can still be downgraded. The first one leads.

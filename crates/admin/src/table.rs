@@ -13,6 +13,7 @@ use beanpole_protocol::admin::{
     ShareStatus, StartStatus,
 };
 use beanpole_system::memory::tables_advice;
+use beanpole_system::shell::with_connection;
 
 /// Stands for a missing value.
 const UNKNOWN: &str = "-";
@@ -33,7 +34,8 @@ pub fn shown(reply: &Reply) -> String {
 
 /// As [`shown`], followed by problems. The advice of a status is less urgent, so it comes after them.
 pub fn shown_with_problems(reply: &Reply, found: &[Problem]) -> String {
-    let text = escaped(&raw_text(reply), |char| char == '\n' || is_safe(char)) + &problems(found);
+    let text = escaped(&with_connection(&raw_text(reply)), |char| char == '\n' || is_safe(char))
+        + &problems(found);
     match reply {
         Reply::Status(status) => text + &advice(&status.advisories),
         _ => text,
@@ -43,7 +45,11 @@ pub fn shown_with_problems(reply: &Reply, found: &[Problem]) -> String {
 /// The lines that follow a status, each after a newline.
 pub fn problems(problems: &[Problem]) -> String {
     let lines = |Problem { text, fix, .. }: &Problem| {
-        format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
+        format!(
+            "\nPROBLEM: {}\n    fix: {}",
+            escaped(text, is_safe),
+            escaped(&with_connection(fix), is_safe)
+        )
     };
     relevant(problems).map(lines).collect()
 }
@@ -51,7 +57,7 @@ pub fn problems(problems: &[Problem]) -> String {
 /// The lines that follow those of the problems.
 pub fn advice(advisories: &[Problem]) -> String {
     let lines = |Problem { kind, text, fix }: &Problem| {
-        let [kind, text, fix] = [kind, text, fix].map(|it| escaped(it, is_safe));
+        let [kind, text, fix] = [kind, text, fix].map(|it| escaped(&with_connection(it), is_safe));
         format!("\nADVICE ({kind}): {text}\n    fix: {fix}")
     };
     advisories.iter().map(lines).collect()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use beanpole_protocol::{Command, CommandName, Request, TubeName};
+use beanpole_system::shell;
 use parking_lot::Mutex;
 
 use super::refusals::{Reason, command_name};
@@ -49,7 +50,8 @@ impl RefusalLog {
                 target: "beanpole",
                 suppressed,
                 "`{word}` was refused, because the token {name} lacks the permission {missing}. To add it, run \
-                 `beanpole token set {name} --allow ..` on a member, with all permissions that the token needs"
+                 `beanpole token set {} --allow ..` on a member, with all permissions that the token needs",
+                shell::word(&name)
             ),
             None => tracing::warn!(
                 target: "beanpole",

@@ -140,7 +140,7 @@ fn read_secret(path: &Path) -> Result<(Secret, bool), ConfigError> {
     if file.mode & forbidden != 0 {
         let mode = file.mode;
         return Err(refused(format!(
-            "other users can access it (mode {mode:03o}): chmod 600 {}",
+            "other users can access it (mode {mode:03o}): run `chmod 600 {}`",
             shell_word(path)
         )));
     }

@@ -4,12 +4,7 @@ use std::path::Path;
 
 /// The path as one word of a POSIX shell.
 pub fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = |char: char| char.is_alphanumeric() || "/._-+,:=@%".contains(char);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    beanpole_system::shell::word(path.display())
 }
 
 #[cfg(test)]

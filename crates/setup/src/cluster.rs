@@ -183,7 +183,7 @@ async fn pinned_or_current_ca(
     match certificates(&former).find(|ca| fingerprint(ca) == token.ca) {
         Some(_) if token.is_for_member() => Err(SetupError::Refused(
             "`beanpole cluster rotate` has cancelled this join token: when it has finished, ask for a new one with \
-             `beanpole cluster invite`"
+             `beanpole cluster invite` on a member"
                 .to_owned(),
         )),
         Some(ca) => Ok(Ok(ca.to_owned())),

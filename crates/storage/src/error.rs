@@ -225,7 +225,8 @@ impl Display for StorageError {
             Fault::OfBeanstalkd => write!(
                 f,
                 "{path} contains a beanstalkd binlog: import its jobs into a new directory with \
-                 `beanpole import --from {path} --data-dir DIR`, and start there"
+                 `beanpole import --from {} --data-dir DIR`, and start there",
+                beanpole_system::shell::word(&path)
             ),
             Fault::NotEmpty => {
                 write!(f, "{path} already contains server data: choose another directory")

@@ -23,6 +23,7 @@ pub mod periodic;
 pub mod process;
 pub mod random;
 pub mod receipts;
+pub mod shell;
 pub mod simulated;
 pub mod stderr;
 pub mod task;

@@ -9,6 +9,7 @@ use super::config::Configs;
 use super::failure::{date_of, seconds};
 use super::files::{FileError, Own, Trust};
 use super::validation::{Problem, Role};
+use beanpole_system::shell;
 
 /// The contents of the files, and the rustls configurations built from them.
 pub(super) struct Loaded {
@@ -92,7 +93,7 @@ impl Loaded {
             warnings.extend(self.problems(now).iter().map(describe));
             if own.is_key_world_readable {
                 let path = own.key_path.display();
-                warnings.push(format!("{path}: the private key is world-readable: chmod 600"));
+                warnings.push(format!("{path}: the private key is world-readable: give it to this user, and run `chmod 600 {}`", shell::word(&path)));
             }
         }
         let Some(trust) = &self.trust else { return warnings };

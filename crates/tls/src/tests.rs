@@ -245,7 +245,7 @@ fn a_certificate_that_members_would_refuse_and_a_key_that_all_may_read_are_told(
         warnings[0].contains("a.pem: the certificate is not signed by a trusted CA"),
         "{warnings:?}"
     );
-    assert!(warnings[1].ends_with("chmod 600"), "{warnings:?}");
+    assert!(warnings[1].contains("run `chmod 600 /"), "{warnings:?}");
 }
 
 fn open(files: &Files) -> String {

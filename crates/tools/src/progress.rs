@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write, stderr};
 use std::sync::Arc;
 
 use beanpole_system::clock::Clock;
+use beanpole_system::shell::with_connection;
 
 /// Time between two messages on a terminal, and in a file.
 const TERMINAL_NANOS: u64 = 1_000_000_000;
@@ -56,5 +57,5 @@ impl Progress {
 /// Writes a part of a line for the person who has started the command. Not through the log, which has whole lines.
 /// Nobody may read it.
 pub fn say(text: &str) {
-    let _ = stderr().write_all(text.as_bytes());
+    let _ = stderr().write_all(with_connection(text).as_bytes());
 }

@@ -92,6 +92,8 @@ kinds! {
         Upgrade = "upgrade",
         /// Agents are older than 0.4.0.
         OldAgents = "old-agents",
+        /// A host takes backups with an earlier release.
+        OldBackupHosts = "old-backup-hosts",
         /// A limit is nearly reached.
         Limits = "limits",
         /// A `move` or an `import` was interrupted.

@@ -238,8 +238,8 @@ fn laggards(status: &RotationStatus) -> String {
     }
     for fleet in &status.fleets_to_renew {
         text += &format!(
-            "The join token of the fleet {fleet} admits no more hosts: repeat its `beanpole cluster invite`, and \
-             update the launch template.\n"
+            "The join token of the fleet {fleet} admits no more hosts: renew its invitation as `beanpole cluster \
+             status` advises, and update the launch template.\n"
         );
     }
     text

@@ -5,6 +5,7 @@ use beanpole_protocol::admin::{
     ScheduleStatus, TubeStatus, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubePattern, rule_name};
+use beanpole_system::shell::with_connection;
 
 use super::body;
 use beanpole_admin::table::{aligned, shown, span, word};
@@ -68,7 +69,10 @@ pub(super) fn dropped(new: &TubePattern, rules: &PatternRules) -> String {
     );
     let is_parent = TubePattern::new(&rules.pattern).is_ok_and(|other| other.covers(new));
     let (tubes, advice) = match is_parent {
-        true => (new.to_string(), format!("To copy them: beanpole tube set '{new}' --inherit")),
+        true => (
+            new.to_string(),
+            with_connection(&format!("To copy them, run `beanpole tube set '{new}' --inherit`")),
+        ),
         false => {
             (format!("tubes that also match {new}"), "Set them again if you need them".to_owned())
         }

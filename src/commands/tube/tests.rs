@@ -189,7 +189,7 @@ impl Member {
 
 fn printed(dir: &Path, words: &[&str]) -> (bool, Vec<u8>) {
     let line: Vec<_> = ["tube"].iter().chain(words).map(Into::into).collect();
-    let Some(Ok(Command::Tube(arguments))) = Command::read(&line) else { panic!("{words:?}") };
+    let Some(Ok((Command::Tube(arguments), _))) = Command::read(&line) else { panic!("{words:?}") };
     let member = AtMember { route: Route::Socket(dir.to_owned()), limit: None };
     let mut out = Vec::new();
     let is_done = arguments.command.send(member, arguments.connection.json, &mut out);

@@ -17,6 +17,7 @@ use beanpole_protocol::admin::{
     ClusterStatus, Contact, FailedSelection, JobState, Problem, ProblemKind, Span, TRASH_PREFIX,
     TubeSort, TubeStatus, TubesPage, TubesRequest,
 };
+use beanpole_system::shell::with_connection;
 
 /// How many tubes are named for each trouble, and in the table.
 const NAMED_MAX: usize = 3;
@@ -183,7 +184,7 @@ fn troubles(
     if status.as_ref().is_ok_and(|it| it.problems.is_none()) {
         add(
             false,
-            "The members could not be examined. Run beanpole cluster status.".to_owned(),
+            with_connection("The members could not be examined. Run `beanpole cluster status`."),
             Vec::new(),
         );
     }

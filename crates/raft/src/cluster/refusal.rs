@@ -48,7 +48,7 @@ pub enum Refusal {
     Unknown(u64),
     #[error("{0} is already member {1}")]
     AlreadyThere(String, u64),
-    #[error("{address} is already member {newcomer}: `remove {member}` is enough")]
+    #[error("{address} is already member {newcomer}: `beanpole cluster remove {member}` is enough")]
     BothThere { address: String, newcomer: u64, member: u64 },
     #[error("invalid address {0}: expected HOST:PORT")]
     NoAddress(String),
@@ -78,8 +78,8 @@ pub enum Refusal {
     #[error("member {0} is the only voter and cannot be removed")]
     LastVoter(u64),
     #[error(
-        "member {member} is the only voter and cannot be replaced directly: `add {address}` \
-         first, and then `remove {member}`"
+        "member {member} is the only voter and cannot be replaced directly: run `beanpole cluster add {address}` \
+         first, and then `beanpole cluster remove {member}`"
     )]
     ReplacesLastVoter { member: u64, address: String },
     #[error("cannot transfer leadership: no other voter is reachable")]

@@ -16,6 +16,7 @@ use super::rights::{PLAIN_WORDS, Right, Rights};
 use beanpole_protocol::{Credentials, TubeName};
 use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::disk::read_small_file;
+use beanpole_system::shell;
 use beanpole_system::text::{decode, hex};
 use beanpole_tls::{Holder, Stream};
 
@@ -366,18 +367,22 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
     Credentials::new(format!("{name} x").as_bytes())
         .map_err(|_| format!("invalid name `{name}`: expected letters, digits and -+/;.$_()"))?;
     let mut words = rest.split_whitespace().peekable();
+    let fix = || {
+        format!(
+            "replace the line with the one from `beanpole token new {} --offline --allow ..`",
+            shell::word(name)
+        )
+    };
     let proof = match words.next_if(|word| !word.contains('=') && !PLAIN_WORDS.contains(word)) {
         None if name == ANONYMOUS => Proof::Nothing,
         Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} cannot have a token")),
         Some(UNIX) => Proof::Socket,
         Some(word) => Proof::Token(hash_of(word).ok_or_else(|| {
             // The word is not shown: it may be the token itself.
-            format!("invalid token hash: create one with `beanpole token new {name}`")
+            format!("invalid token hash: {}", fix())
         })?),
         None => {
-            return Err(format!(
-                "{name} has no token hash: create one with `beanpole token new {name}`"
-            ));
+            return Err(format!("{name} has no token hash: {}", fix()));
         }
     };
     let rights = Rights::read(words).map_err(|error| error.to_string())?;

@@ -20,6 +20,7 @@ use crate::trust::Lineage;
 use beanpole_peers::Fate;
 use beanpole_protocol::admin::{Reply, SealedKeys};
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::shell;
 use beanpole_tls::KeyFiles;
 
 /// The flags of the commands. Each uses its own.
@@ -141,7 +142,7 @@ impl HostLock {
                     "cannot check the data in {} against the token's cluster: {error}. To start it as it is, run \
                      `beanpole --config {}`",
                     layout.data_dir.display(),
-                    layout.config.display()
+                    shell::word(layout.config.display())
                 ))
             })?,
         };

@@ -3,6 +3,7 @@
 use crate::configuration::MemberAddress;
 use crate::error::SetupError;
 use crate::layout::Layout;
+use beanpole_system::shell;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
@@ -84,7 +85,7 @@ impl Refusal {
             Self::ExpectedByManual(caller) => format!(
                 "nothing was changed, because a running member at {caller} expects its peer on this host, and agents \
                  would use both clusters. If this host has lost its data, start it empty, and run `beanpole cluster \
-                 replace` on another member. To replace the whole cluster, stop its members first, or pass --force"
+                 replace ID ADDRESS` on another member. To replace the whole cluster, stop its members first, or pass --force"
             ),
             Self::CopyOfHealthy(address) => format!(
                 "nothing was written, because the cluster is running with a quorum at {address}. The copy would have its \
@@ -136,7 +137,7 @@ impl Refusal {
             Self::RestoredBefore(how) => format!(
                 "this member was already restored {how}: pass --again to set its data aside and restore anew, or start \
                  it with `{}`",
-                if layout.is_service { "systemctl start beanpole".to_owned() } else { format!("beanpole --config {config}") }
+                if layout.is_service { "systemctl start beanpole".to_owned() } else { format!("beanpole --config {}", shell::word(&config)) }
             ),
             Self::DeclaredForRestore => "this is a declared member: pass --address and --no-start, and see Lost disks in \
                  docs/DECLARED.md. If it no longer is one, delete declared.toml in its data directory".to_owned(),
@@ -148,8 +149,9 @@ impl Refusal {
             ),
             Self::NoKeys => format!(
                 "{dir} has a queue, but not the keys of a cluster. If it is a single server's, run `beanpole cluster \
-                 create` on it once. If it is a member's with a manual setup, use an empty directory, and `beanpole \
-                 move` the jobs"
+                 create --address HOST --data-dir {}` once. If it is a member's with a manual setup, use an empty \
+                 directory, and `beanpole move` the jobs",
+                shell::word(&dir)
             ),
             Self::NoConfig(flag) => format!("{config} does not exist: pass {flag}"),
             Self::Created => "this host was set up by `cluster create` or `join`: pass --address HOST".to_owned(),

@@ -63,8 +63,8 @@ impl Restored {
             }
         }
         if valid.iter().any(|(_, it)| it.invitation().is_some_and(|it| it.idle_seconds.is_some())) {
-            text += "\nRepeat each fleet's `beanpole cluster invite`. If one of its hosts was revoked later, first run \
-                     `beanpole token revoke NAME --all`.";
+            text += "\nRepeat each fleet's `beanpole cluster invite --agent NAME --fleet --allow ..`, with its --idle. If one \
+                     of its hosts was revoked later, first run `beanpole token revoke NAME --all`.";
         }
         let [valid, revoked] =
             [valid, revoked].map(|it| Vec::from_iter(it.into_iter().map(|it| it.0)));

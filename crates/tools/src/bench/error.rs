@@ -21,8 +21,8 @@ pub enum BenchError {
     Refused(&'static str, String),
     /// A permission is missing.
     #[error(
-        "the permissions put={0} and work={0} are needed. Grant them to the agent with `beanpole token set`, or choose a \
-         permitted tube with --tube"
+        "the permissions put={0} and work={0} are needed. Run `beanpole token set NAME --allow ..` on a member, with these \
+         and all that the agent has now, or choose a permitted tube with --tube"
     )]
     Forbidden(TubeName),
     /// The server does not accept bodies of this size.
@@ -45,7 +45,7 @@ pub enum BenchError {
     /// The tube merges puts.
     #[error(
         "the tube {0} has the rule coalesce, so merged jobs look lost. Choose another tube with --tube, or exempt this one \
-         with `beanpole tube set '{0}' coalesce=false`"
+         with `beanpole tube set '{0}' coalesce=false --inherit` on a member"
     )]
     Coalesces(TubeName),
     /// A worker has received the job with this id, which the bench has not put.
@@ -62,7 +62,7 @@ pub enum BenchError {
     ForeignDeletes(TubeName),
     /// The tube has not become empty in time.
     #[error(
-        "jobs are left in the tube {0}. Delete them with `beanpole tube clear '{0}'` when they are no longer reserved"
+        "jobs are left in the tube {0}. Delete them with `beanpole tube clear '{0}'` on a member when they are no longer reserved"
     )]
     JobsLeft(TubeName),
     /// The system has refused a thread.

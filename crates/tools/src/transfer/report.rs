@@ -222,7 +222,8 @@ impl Report {
         let names = some_of(tubes);
         warn(&format!(
             "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
-             Give it to an agent with `beanpole token set` or in its invitation, for example with --allow 'work={first}'"
+             Invite an agent with it, or run `beanpole token set NAME --allow 'work={first}' ..` with all other permissions \
+             that the agent has now, because the command replaces them"
         ));
     }
 

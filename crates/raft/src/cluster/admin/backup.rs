@@ -19,7 +19,7 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commit index is not stored, so a member applies nothing beyond its checkpoint until it hears from a leader.
 const UNREPLAYED: &str = "it has had no quorum since it started, so it has not replayed its log, and a backup \
                           would lack the newest jobs. Start another member; or stop this one, and save all \
-                          that it has with `beanpole cluster recover --to DIR`";
+                          that it has with `beanpole cluster recover --data-dir DIR --to NEW`";
 
 impl Cluster {
     /// Triggers a checkpoint that includes every change acknowledged before the request, and waits

@@ -62,8 +62,8 @@ impl Cluster {
                 target: "beanpole",
                 bytes_max,
                 room,
-                "the limits on tubes, watches, reserved jobs and sessions (beanpole cluster \
-                 limits) exceed the memory budget: {}",
+                "the limits on tubes, watches, reserved jobs and sessions (`beanpole cluster \
+                 limits`) exceed the memory budget: {}",
                 tables_advice(bytes_max, room, enough)
             );
         }

@@ -96,12 +96,12 @@ impl Cluster {
         {
             true => {
                 format!(
-                    "run `remove {other}` here to continue with this member alone, which has all \
+                    "run `beanpole cluster remove {other}` here to continue with this member alone, which has all \
                      committed writes"
                 )
             }
             false => format!(
-                "start a node with an empty data directory at {address}, and run `replace {other} \
+                "start a node with an empty data directory at {address}, and run `beanpole cluster replace {other} \
                  {address}` here"
             ),
         };

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use beanpole_protocol::admin::{AdviceKind, Findings, LimitStatus, Problem, Setup, TransferStatus};
+use beanpole_system::shell;
 
 /// The most fleets or agents that one piece of advice names.
 const NAMED_MAX: usize = 5;
@@ -24,12 +25,13 @@ pub(super) struct Facts {
     pub(super) removed: Option<u64>,
     /// The keys may have changed since then without a record.
     pub(super) is_rotation_unknown: bool,
-    /// The fleets whose join tokens are about to end or have ended.
-    pub(super) fleets: Vec<String>,
+    /// The fleets whose join tokens are about to end or have ended, with their `--idle` in seconds.
+    pub(super) fleets: Vec<(String, u32)>,
     pub(super) anonymous: Option<Anonymous>,
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
     pub(super) old_agents: Vec<String>,
+    pub(super) old_backup_hosts: Vec<String>,
     pub(super) limits: Vec<(&'static str, LimitStatus)>,
     pub(super) transfers: Vec<TransferStatus>,
     pub(super) failed_jobs: u64,
@@ -85,6 +87,7 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         anonymous,
         upgrade,
         old_agents,
+        old_backup_hosts,
         limits,
         transfer,
         failed_jobs,
@@ -132,9 +135,11 @@ fn backup(facts: &Facts) -> Option<Advice> {
             "there is no backup since the keys changed, and hosts would not trust a cluster that is restored from an earlier one",
         ),
     };
-    // In an existing series, another `--keep` would delete backups.
+    // No `--keep` is advised: it would delete backups of a series, even of one that this member has no record of.
     let fix = match facts.backup {
-        Backup::Missing => "run `beanpole backup --to DIR/ --keep 7` now, and every night",
+        Backup::Missing => {
+            "run `beanpole backup --to DIR` with a new directory now, and schedule a nightly backup"
+        }
         _ => "run your usual `beanpole backup` command now, and check that it runs every night",
     };
     advice(AdviceKind::Backup, cause, text, fix)
@@ -166,12 +171,19 @@ fn removed_member(facts: &Facts) -> Option<Advice> {
 }
 
 fn fleet_invitation(facts: &Facts) -> Option<Advice> {
-    let fleets = named(facts.fleets.iter())?;
+    let (first, idle) = facts.fleets.first()?;
+    let names = Vec::from_iter(facts.fleets.iter().map(|(name, _)| name.clone()));
+    let fleets = named(names.iter())?;
     let text = format!(
         "the invitation of a fleet expires soon or has ended, and then admits no new host: {fleets}"
     );
-    let fix = "repeat its `beanpole cluster invite --agent NAME --fleet --allow ..`. If that prints another token, update the launch template";
-    advice(AdviceKind::FleetInvitation, facts.fleets.join(" "), &text, fix)
+    // The permissions name tubes, which not every reader of a status may see.
+    let fix = format!(
+        "run `beanpole cluster invite --agent {} --fleet --idle {idle}s --allow ..` with the permissions that `beanpole \
+         token list` shows for its invitation. If that prints another token, update the launch template",
+        shell::word(first)
+    );
+    advice(AdviceKind::FleetInvitation, names.join(" "), &text, &fix)
 }
 
 fn anonymous(facts: &Facts) -> Option<Advice> {
@@ -207,6 +219,17 @@ fn old_agents(facts: &Facts) -> Option<Advice> {
         &text,
         "upgrade them, or run `beanpole token revoke NAME` for those that are gone",
     )
+}
+
+fn old_backup_hosts(facts: &Facts) -> Option<Advice> {
+    let hosts = named(facts.old_backup_hosts.iter())?;
+    let when = if facts.old_level.is_some() { " once the upgrade is finished" } else { "" };
+    let text = format!(
+        "hosts take backups with an earlier release, which cannot verify them{when}: {hosts}"
+    );
+    let fix = "upgrade each host, and take its usual backup. If it no longer takes any, run `beanpole cluster dismiss \
+               old-backup-hosts`";
+    advice(AdviceKind::OldBackupHosts, facts.old_backup_hosts.join(" "), &text, fix)
 }
 
 fn limits(facts: &Facts) -> Option<Advice> {
@@ -345,7 +368,8 @@ mod tests {
                 may_form: true,
                 backup: Backup::Missing,
                 removed: Some(1),
-                fleets: vec!["web".into()],
+                fleets: vec![("web".into(), 60)],
+                old_backup_hosts: vec!["nightly".into()],
                 anonymous: Some(Anonymous::NoTokens),
                 old_level: Some(4),
                 old_agents: vec!["app".into(); 6],

@@ -14,7 +14,7 @@ const SECONDS_MAX: u32 = 30 * 24 * 3600;
 /// The most operators who have renewed one invitation.
 const ISSUERS_MAX: usize = 8;
 
-const AGAIN: &str = "ask for a new one with `beanpole cluster invite`";
+const AGAIN: &str = "ask for a new one with `beanpole cluster invite` on a member";
 
 /// Stores or renews an invitation, which is a fleet's if it has `idle_seconds`. Returns its name.
 pub(super) fn invite(

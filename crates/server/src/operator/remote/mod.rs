@@ -256,6 +256,10 @@ impl Caller {
                 return Ok(operator.member.administer_alone(&request, refusal).await);
             }
         }
+        if let (Request::Checkpoint(_), Some(contact)) = (&request, &self.contact) {
+            let version = contact.version().unwrap_or_default();
+            operator.note_backup_host(self.credentials.name(), version).await;
+        }
         let mut reply = operator.answer(request, &visible).await.unwrap_or_else(Reply::from);
         if let Reply::Metrics(MetricsReply::Summary(summary)) = &mut reply {
             summary.is_read_only = !is_admin;

@@ -7,6 +7,7 @@ use super::job::Taken;
 use crate::mover::error::MoveError;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
+use beanpole_system::shell::with_connection;
 use beanpole_system::stderr;
 
 impl Mover<'_> {
@@ -50,11 +51,11 @@ impl Mover<'_> {
             }
         }
         for ids in delayed.chunks(PAGE_MAX) {
-            stderr::print(&format!(
+            stderr::print(&with_connection(&format!(
                 "warning: buried jobs of tube {tube} were moved, but not buried. They become ready within ten \
-                 minutes, so run this at the target now: beanpole tube bury '{tube}' --yes --id {}\n",
+                 minutes, so run this at the target now: `beanpole tube bury '{tube}' --yes --id {}`\n",
                 ids.join(",")
-            ));
+            )));
         }
         let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();
         let mut twice = None;

@@ -1,0 +1,111 @@
+//! A backup host that is upgraded late is named, and its failed backups leave nothing behind.
+
+use std::fs::{self, File};
+use std::sync::Arc;
+
+use beanpole_admin::AdminSocket;
+use beanpole_protocol::admin::{Administrator, Reply, Request};
+use beanpole_setup::Profile;
+use futures_util::future::BoxFuture;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::runtime::Runtime;
+
+use super::terminal::command_in;
+use crate::import::scene::server;
+use crate::support::{MEMBER, Machine, Target};
+
+/// A member that always gives this answer.
+struct Mock(Value);
+
+impl Administrator for Mock {
+    fn execute(&self, _: Request) -> BoxFuture<'_, Reply> {
+        Box::pin(std::future::ready(serde_json::from_value(self.0.clone()).expect("it is a reply")))
+    }
+}
+
+#[test]
+fn a_backup_host_with_an_earlier_release_is_named_until_it_is_upgraded() {
+    let ((first, _first), second) = (Machine::created(""), Machine::new());
+    let mut server = second.join(&first, "");
+    let [nightly, weekly] = ["--backup nightly", "--admin weekly"].map(|it| first.log_in(it));
+    begin_backup_as_0_5(&nightly, &first);
+    begin_backup_as_0_5(&weekly, &first);
+    server.kill();
+    let _second = second.serve("--config beanpole/member/config.toml", "ready, listening");
+    let status = || second.output(&format!("cluster status {MEMBER}"));
+    assert!(status().contains("cannot verify them: nightly, weekly\n"), "{}", status());
+
+    let dismiss = command_in(&status(), "cluster dismiss old-backup-hosts");
+    second.output(&dismiss);
+    assert!(!status().contains("old-backup-hosts"));
+    nightly.output("backup --to copy");
+    assert!(status().contains("cannot verify them: weekly\n"), "{}", status());
+    second.output(&format!("token revoke weekly {MEMBER}"));
+    assert!(!status().contains("old-backup-hosts"));
+}
+
+#[test]
+fn a_backup_that_fails_its_verification_leaves_nothing_behind() {
+    let host = Machine::new();
+    let mut server = server(Target::Beanpole, &host.path("data"), &[]);
+    (0..40).for_each(|_| drop(server.connect().put("0 0 60", &vec![b'x'; 60_000]).unwrap()));
+    host.output("backup -b data --to damaged");
+    let note: Value =
+        serde_json::from_slice(&fs::read(host.path("damaged/backup.json")).unwrap()).unwrap();
+    // Only the verification reads the end of the checkpoint.
+    let file =
+        fs::read_dir(host.path("damaged/checkpoints")).unwrap().next().unwrap().unwrap().path();
+    let mut bytes = fs::read(&file).unwrap();
+    *bytes.iter_mut().nth_back(1000).unwrap() ^= 1;
+    fs::write(file, bytes).unwrap();
+    let mock = Mock(json!({
+        "reply": "checkpoint", "cluster": note["cluster"], "needed": 0, "newest": note["entry"],
+        "is_confirmed": true, "now_nanos": 0, "applied_nanos": 0,
+    }));
+    let runtime = Runtime::new().unwrap();
+    let _context = runtime.enter();
+    runtime.spawn(AdminSocket::bind(&host.path("damaged")).unwrap().run(Arc::new(mock)));
+    for to in ["all/ --keep 2", "all/one", "all/one.tar"] {
+        let ended = host.run(&format!("backup -b damaged --to {to}"));
+        assert!(ended.code == Some(1) && ended.stderr.contains("all/"), "{ended:?}");
+        assert_eq!(fs::read_dir(host.path("all")).unwrap().count(), 0, "{to}");
+    }
+}
+
+#[test]
+fn keep_removes_the_unverified_copies_of_its_series_that_an_earlier_release_has_left() {
+    let host = Machine::new();
+    let _server = server(Target::Beanpole, &host.path("data"), &[]);
+    let (failed, recent, annotated, foreign) = ("all/n1", "all/n2", "all/n3", "all/other");
+    for dir in [failed, recent, annotated, foreign] {
+        host.output(&format!("backup -b data --to {dir}"));
+        fs::remove_file(host.path(dir).join("backup.json")).unwrap();
+    }
+    fs::write(host.path(annotated).join("README"), "").unwrap();
+    for dir in [failed, annotated, foreign] {
+        File::open(host.path(dir)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    assert_eq!(host.json("backup -b data --to all/n4 --keep 9")["removed"], json!([failed]));
+    assert!(!host.path(failed).exists());
+}
+
+/// Sends the first request of a backup, as 0.5.0 does.
+fn begin_backup_as_0_5(host: &Machine, member: &Machine) {
+    let profile = Profile::open(host.path("beanpole/profiles/default")).expect("it has logged in");
+    let address = format!("127.0.0.1:{}", member.port + 90);
+    let request = b"{\"client_version\":\"0.5.0\",\"do\":\"checkpoint\"}\n";
+    let exchange = async {
+        let mut stream =
+            beanpole_tls::Stream::from(tokio::net::TcpStream::connect(&address).await?);
+        profile.tls.dial(&mut stream, &address).await?;
+        let (mut stream, mut replies) = (BufReader::new(stream), String::new());
+        for line in [&profile.credentials.line()[..], &request[..]] {
+            stream.write_all(line).await?;
+            stream.read_line(&mut replies).await?;
+        }
+        std::io::Result::Ok(replies)
+    };
+    let replies = Runtime::new().and_then(|it| it.block_on(exchange)).expect("the member answers");
+    assert!(replies.contains("is_confirmed"), "{replies}");
+}

@@ -1,0 +1,109 @@
+//! The commands that a cluster from `cluster create` advises.
+
+use beanpole_chaos::testbed::ready_port;
+
+use super::terminal::{LOCAL, READY, REMOTE, Terminal, command_in, start};
+use crate::support::{CREATED, Client, JOINED, Machine, Process, wait_for_log};
+
+const ALERTS: &str = include_str!("../../packaging/prometheus/beanpole.rules.yml");
+
+#[test]
+fn a_pasted_command_changes_the_cluster_whose_message_named_it() {
+    let terminal = Terminal::new();
+    let _server = terminal.create();
+    for (options, tube) in [(LOCAL, "'a;$(b)'"), (REMOTE, "'c*'")] {
+        let line = format!("beanpole tube set {tube} max_reserved=3 {options}");
+        let rules = terminal.paste(&terminal.advised(&line, "beanpole tube set"), &["rules"]);
+        assert!(rules.contains("max_jobs") && rules.contains("max_reserved"), "{rules}");
+    }
+    let backup =
+        terminal.advised(&format!("beanpole top --once --every 1 {REMOTE}"), "beanpole backup");
+    // The directory may have a longer series.
+    assert!(!backup.contains("--keep"), "{backup}");
+    terminal.paste(&backup.replace("DIR", "copy"), &[]);
+    terminal.expect_gone("(backup)");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn pasted_commands_change_only_the_access_that_they_are_about() {
+    let terminal = Terminal::new();
+    let _server = terminal.create();
+    let fleet = format!(
+        "beanpole cluster invite --agent 'web;(eu)' --fleet --idle 9d --expires 1d {REMOTE}"
+    );
+    let join = terminal.advised(&format!("{fleet} --allow put=a"), "beanpole agent --join");
+    let renewal = terminal.fix(REMOTE, "beanpole cluster invite --agent");
+    assert!(terminal.paste(&renewal.replace("..", "put=a"), &[]).contains(&join));
+    terminal.expect_gone("(fleet-invitation)");
+
+    let host = Machine::new();
+    let _agent = start(&host, &format!("{join} --listen 127.0.0.1:0"), READY);
+    let tokens = terminal.run(&format!("beanpole token list {LOCAL}"));
+    assert!(tokens.contains("8d") || tokens.contains("9d"), "--idle was reset: {tokens}");
+    let port = ready_port(&host.log()).unwrap();
+    let can_put =
+        || Client::tcp(port).unwrap().put("0 9999 60", b"job").unwrap().starts_with("INSERTED");
+    assert!(!can_put());
+    let grant = command_in(&wait_for_log(|| host.log(), "token set"), "beanpole token set");
+    terminal.paste(&grant.replace("..", &format!("put=a,default {LOCAL}")), &["tokens"]);
+    assert!(can_put());
+
+    let wider = format!("{fleet} --allow 'put=*' 'work=$b'");
+    terminal.paste(&terminal.advised(&wider, "beanpole token set"), &["tokens"]);
+    assert!(!terminal.run(&wider).contains("old permissions"));
+    terminal.paste(&format!("{} {LOCAL}", command_in(ALERTS, "beanpole cluster dismiss")), &[]);
+    terminal.expect_gone("(fleet-invitation)");
+
+    let again = format!("beanpole token new 'app;1' --allow put=sms {REMOTE}");
+    let change = terminal.advised(&again, "beanpole token set").replace("..", "put=sms");
+    assert!(terminal.paste(&change, &["tokens"]).contains("added: put=sms"));
+
+    terminal.run(&format!("beanpole token new former --allow admin {LOCAL}"));
+    let rotate = terminal
+        .advised(&format!("beanpole token revoke former {REMOTE}"), "beanpole cluster rotate");
+    assert!(terminal.paste(&rotate, &["tokens"]).contains("beanpole-recovery-"));
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn pasted_commands_add_replace_and_recover_the_members_of_a_created_cluster() {
+    let (terminal, hosts) = (Terminal::new(), [(); 3].map(|()| Machine::new()));
+    let mut first = terminal.create();
+    let before = terminal.queue(LOCAL);
+    let invite = terminal.fix(REMOTE, "beanpole cluster invite");
+    let invited = || command_in(&terminal.paste(&invite, &["tokens"]), "beanpole join");
+    let [mut second, mut third] = [0, 1].map(|it| join(&hosts[it], &invited()));
+    terminal.expect_gone("(no-redundancy)");
+
+    third.kill();
+    let replace = terminal.fix(LOCAL, "beanpole join").replace("ID", "3");
+    let mut fourth =
+        join(&hosts[2], &replace.replace("TOKEN", invited().split(' ').nth(2).unwrap()));
+    terminal.expect_gone("PROBLEM");
+    let dismiss = terminal.fix(REMOTE, "beanpole cluster dismiss removed-member");
+    terminal.paste(&dismiss, &[]);
+    terminal.expect_gone("(removed-member)");
+    terminal.run(&format!("{dismiss} --undo"));
+    terminal.paste(&terminal.fix(REMOTE, "beanpole cluster rotate"), &["tokens"]);
+    terminal.expect_gone("(removed-member)");
+
+    second.kill();
+    fourth.kill();
+    let recover = terminal.fix(LOCAL, "beanpole cluster recover");
+    first.kill();
+    let _first = start(&terminal.host, &terminal.confirmed(&recover), CREATED);
+    assert_eq!(terminal.queue(REMOTE), before);
+    let rotate = command_in(&terminal.host.log(), "beanpole cluster rotate");
+    assert!(terminal.paste(&rotate, &["tokens"]).contains("beanpole-recovery-"));
+
+    join(&Machine::new(), &invited()).kill();
+    let removed = terminal.paste(&terminal.fix(LOCAL, "beanpole cluster remove"), &["members"]);
+    terminal.expect_gone("PROBLEM");
+    terminal.paste(&command_in(&removed, "beanpole cluster rotate"), &["tokens"]);
+    terminal.expect_gone("(removed-member)");
+}
+
+fn join(host: &Machine, command: &str) -> Process {
+    start(host, &host.on_loopback(&command.replace(" --address HOST", "")), JOINED)
+}
