@@ -363,22 +363,35 @@ impl Replica {
         *self.applying.lock() = BusyTime::default();
     }
 
-    /// Applies an entry. Other tasks run meanwhile only if it takes more than one step.
+    /// Applies an entry. Other tasks run meanwhile only if it takes long.
     pub(super) async fn apply_entry(&self, entry: &Entry) -> EntryCost {
         let mut cost = EntryCost::default();
-        if self.apply_step(entry, &mut cost) {
+        if self.apply_and_evict(entry, &mut cost).await {
             return cost;
         }
         loop {
             self.give_way().await;
             self.read_turn().await;
-            if self.apply_step(entry, &mut cost) {
+            if self.apply_and_evict(entry, &mut cost).await {
                 break;
             }
         }
         self.applied_all();
         self.state.entry_finished().await;
         cost
+    }
+
+    /// Takes one step of an entry, and evicts jobs if too many are hot then. Returns true if the entry is complete.
+    async fn apply_and_evict(&self, entry: &Entry, cost: &mut EntryCost) -> bool {
+        let is_complete = self.apply_step(entry, cost);
+        // An eviction can take longer than a step, and clients must not wait for both in a row.
+        if self.must_give_way() {
+            self.give_way().await;
+        }
+        let began = since_boot();
+        self.memory().hot.set(self.with_state(State::evict));
+        self.applying.lock().charge(began, since_boot());
+        is_complete
     }
 
     /// Applies an entry until the read budget is spent, or for [`STEP_LIMIT`]. Returns true if it is complete.
@@ -448,7 +461,6 @@ impl Replica {
         }
         cost.ops += state.applied_ops - ops_before;
         cost.replied_bytes += observer.body_bytes;
-        self.memory().hot.set(state.evict());
         self.applying.lock().charge(observer.began, since_boot());
         if let Some(status) = state.queue.member(signature.member) {
             self.outbox.applied(status.incarnation, status.last);
