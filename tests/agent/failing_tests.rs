@@ -150,7 +150,7 @@ fn the_put_of_a_worker_waits_while_other_puts_fail_fast() {
     early.send(format!("{PUT}\r\n").as_bytes()).unwrap();
     host.wait_for_log("disconnected from a member");
     late.send(format!("{PUT}\r\n").as_bytes()).unwrap();
-    finished.expect(PUT, "DRAINING");
+    finished.send(format!("{PUT}\r\n").as_bytes()).unwrap();
     host.client().expect(PUT, "DRAINING");
     cluster.thaw(0);
     for (job, worker) in [(2, &mut late), (1, &mut early)] {
@@ -158,7 +158,9 @@ fn the_put_of_a_worker_waits_while_other_puts_fail_fast() {
         assert!(reply.starts_with("INSERTED"), "{reply}");
         worker.expect(&format!("delete {job}"), "DELETED");
     }
-    expect_jobs(&mut finished, "default", 2);
+    let reply = finished.reply_line().unwrap();
+    assert!(reply.starts_with("INSERTED"), "a put after the delete: {reply}");
+    expect_jobs(&mut finished, "default", 3);
 }
 
 #[test]

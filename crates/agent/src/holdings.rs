@@ -23,7 +23,7 @@ const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Holdings {
     /// The last job that it got, until it finishes that or asks for another.
     current: Option<u64>,
-    /// It has touched or finished a job after asking for another.
+    /// It has touched or finished a job after asking for another, or touched one of several.
     works_on_several: bool,
     /// Its last reservation or touch.
     renewed_at: Duration,
@@ -69,8 +69,12 @@ impl Holdings {
             | Command::Release { id, .. }
             | Command::Bury { id, .. }
             | Command::Touch(id) => {
-                self.works_on_several |= self.current != Some(*id) && held().contains(id);
-                self.current.take_if(|job| *job == *id && !matches!(command, Command::Touch(_)));
+                let is_touch = matches!(command, Command::Touch(_));
+                self.works_on_several |= match self.current == Some(*id) {
+                    true => is_touch && held().len() > 1,
+                    false => held().contains(id),
+                };
+                self.current.take_if(|job| *job == *id && !is_touch);
                 self.activity = Activity::Working;
             }
             Command::Put { .. } => self.activity = Activity::Working,
@@ -197,6 +201,7 @@ mod tests {
             ("got:1 got:2 delete:2 delete:1", true),
             ("got:1 ask delete:1", true),
             ("got:1 ask touch:1", true),
+            ("got:1 got:2 touch:2", true),
         ] {
             let waits = play(&format!("{past} got:9 wait:0 wait:2 wait:3 wait:4 wait:5 wait:99"));
             assert_eq!(waits, if works_on_several { "..P..." } else { "..P.GG" }, "{past}");

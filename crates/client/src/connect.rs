@@ -56,7 +56,7 @@ impl Client {
     ///
     /// Once no member has served for `fail_after`, its [proxy sessions](Self::proxy_session) answer `use` themselves.
     /// They refuse a put with `DRAINING` if it will never be carried out, and with `INTERNAL_ERROR` if that is unknown.
-    /// A session that holds a job waits instead. With or without that limit, an idle session that has neither watched nor
+    /// A session that has received a job waits instead. With or without that limit, an idle session that has neither watched nor
     /// reserved outlasts any outage, and keeps its tube.
     ///
     /// The client tells the cluster which members it has failed to reach for 30 s.

@@ -13,8 +13,9 @@ impl SessionCore {
     ///
     /// The session must be detached: the next `resume` then ignores the commands that are given up.
     pub(crate) fn fail_fast(&mut self) {
-        // A refused put would fail the job that has dispatched it, although its work is done.
-        if !self.held.is_empty() {
+        // A refused put would fail the job that has dispatched it, although its work is done. A job can also dispatch
+        // after its delete, as Laravel's failure handlers do, and then nothing would retry the put.
+        if self.held.has_received_any {
             return;
         }
         let Some(next) = self.entries.iter_mut().find(|it| !it.is_replay) else { return };

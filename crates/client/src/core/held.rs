@@ -7,37 +7,41 @@ use super::entry::Entry;
 /// The most jobs that are remembered. The oldest is forgotten first, because a worker finishes it first.
 const JOBS_MAX: usize = 1024;
 
-/// Oldest first. A job stays here beyond its TTR, because its worker may still be running it.
 #[derive(Debug, Default)]
-pub(crate) struct HeldJobs(VecDeque<u64>);
+pub(crate) struct HeldJobs {
+    /// Oldest first. A job stays here beyond its TTR, because its worker may still be running it.
+    jobs: VecDeque<u64>,
+    pub(super) has_received_any: bool,
+}
 
 impl HeldJobs {
     /// Follows a command whose reply the user takes.
     pub(super) fn follow(&mut self, entry: &Entry) {
         if let Some(job) = entry.reserved_job() {
             self.remove(job);
-            if self.0.len() == JOBS_MAX {
-                self.0.pop_front();
+            if self.jobs.len() == JOBS_MAX {
+                self.jobs.pop_front();
             }
-            self.0.push_back(job);
+            self.jobs.push_back(job);
+            self.has_received_any = true;
         } else if let Some(job) = entry.finished_job() {
             self.remove(job);
         }
     }
 
     pub(crate) fn remove(&mut self, job: u64) {
-        self.0.retain(|it| *it != job);
+        self.jobs.retain(|it| *it != job);
     }
 
     pub(super) fn contains(&self, job: u64) -> bool {
-        self.0.contains(&job)
+        self.jobs.contains(&job)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.jobs.is_empty()
     }
 
     pub(crate) fn to_vec(&self) -> Vec<u64> {
-        self.0.iter().copied().collect()
+        self.jobs.iter().copied().collect()
     }
 }
