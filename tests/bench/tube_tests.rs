@@ -94,6 +94,7 @@ fn a_job_of_another_client_stops_the_bench_and_is_kept() {
     assert!(outcome.output.contains("another client has put job"), "{}", outcome.output);
     let stats = application.expect_prefix(&inserted.replace("INSERTED", "stats-job"), "OK");
     assert!(stats.contains("state: ready\npri: 77\n"), "{stats}");
+    assert!(stats.contains("\nreserves: 1\n"), "{stats}");
     assert_eq!(jobs(application), 1);
 }
 

@@ -58,6 +58,8 @@ fn take_job(run: &Run<'_>, session: &mut Session<'_>) -> Result<(), BenchError> 
     };
     if !run.bodies.is_own(&body) {
         run.fail(BenchError::ForeignJob(run.plan.tube.clone(), id));
+        // Otherwise each worker that still waits would reserve it too, and frameworks count that as an attempt.
+        thread::sleep(Duration::from_secs(RESERVE_TIMEOUT_SECONDS.into()) * 2);
         return session.give_back(id);
     }
     let reply = run.delete(session, id);

@@ -395,7 +395,9 @@ impl Pipeline {
         if std::mem::replace(&mut self.half_closed, true) {
             return None;
         }
-        self.is_waiting().then(|| self.sign_plain(Action::StopWaiting))
+        // A reserve that is not applied yet must stop too, or a later put could go to a client that has left.
+        let may_wait = self.is_waiting() || self.counts.blockers > 0;
+        may_wait.then(|| self.sign_plain(Action::StopWaiting))
     }
 
     /// Whether the client is known to send no more.
@@ -424,9 +426,7 @@ impl Pipeline {
         {
             return Vec::new();
         }
-        let may_wait = blockers > 0 && !self.is_waiting();
-        let stop = may_wait.then(|| self.sign_plain(Action::StopWaiting));
-        stop.into_iter().chain(self.end(end)).collect()
+        self.end(end).into_iter().collect()
     }
 
     /// Returns the op that ends the session by `end`, unless there is no session or it has already ended.

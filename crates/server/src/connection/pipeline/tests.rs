@@ -49,8 +49,12 @@ fn a_reserve_ends_with_its_connection_if_it_is_the_last_command() {
     let mut pipeline = Pipeline::new(ConnectionNumber(1));
     take(&mut pipeline, Command::Reserve).expect("it goes at once");
     assert_eq!(pipeline.end_early(Action::Close), [], "after `quit` it may wait");
-    assert_eq!(pipeline.half_close(), None, "nobody knows yet whether it waits");
-    assert_eq!(closes(&pipeline.end_early(Action::Close)), [&Action::StopWaiting, &Action::Close]);
+    assert_eq!(
+        pipeline.half_close().map(|op| op.action),
+        Some(Action::StopWaiting),
+        "it may begin to wait"
+    );
+    assert_eq!(closes(&pipeline.end_early(Action::Close)), [&Action::Close]);
     let local = LocalCounters::new();
     assert_eq!(pipeline.outcome(Outcome::Waiting, &local), [], "what ends it was sent");
     assert_eq!(pipeline.outcome(Reply::TimedOut.into(), &local), []);
