@@ -71,6 +71,17 @@ fn a_stall_and_a_crash_show_in_the_figures_but_do_not_fail_the_bench() {
 }
 
 #[test]
+fn idle_connections_cost_no_puts_after_a_restart() {
+    let mut server = Single::start();
+    let bench = Bench::start(&server.address(), "--rate 2 --connections 64");
+    server.process.kill();
+    server.process = Single::serve(&server.machine, "jobs");
+    bench.wait_for_work();
+    let outcome = bench.interrupt();
+    assert!(outcome.number("unanswered") < 32.0, "{}", outcome.output);
+}
+
+#[test]
 fn a_disk_that_is_rolled_back_repeats_jobs() {
     let mut server = Single::start();
     let bench = Bench::start(&server.address(), "");

@@ -33,8 +33,9 @@ pub(super) fn work<'a>(run: &Run<'a>, session: Session<'a>) {
     }
 }
 
-fn put_job(run: &Run<'_>, session: &mut Session<'_>) -> Result<(), BenchError> {
+fn put_job<'a>(run: &Run<'a>, session: &mut Session<'a>) -> Result<(), BenchError> {
     let Some(put) = run.begin_put() else { return Ok(()) };
+    run.replace_if_suspect(session);
     let reply = session.put(run.bodies.of(put.number), put.delay_seconds);
     let outcome = match reply {
         Ok(Reply::Inserted(id) | Reply::PutBuried(id)) => PutOutcome::Acknowledged(id),

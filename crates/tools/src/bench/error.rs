@@ -30,7 +30,8 @@ pub enum BenchError {
     TooBig(usize),
     /// The tube is watched.
     #[error(
-        "the tube {0} has workers, or another bench is using it. Choose an unused tube with --tube"
+        "the tube {0} has workers, or another bench is using it. Those of a killed agent remain until its session \
+         timeout. Choose an unused tube with --tube"
     )]
     HasWorkers(TubeName),
     /// The tube is not empty.

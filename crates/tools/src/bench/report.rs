@@ -52,6 +52,9 @@ impl fmt::Display for Report {
         }
         let Counts { delivered, lost, repeated, unchecked, .. } = counts;
         write!(out, "jobs: {delivered} delivered, {lost} lost, {repeated} repeated")?;
+        if counts.withheld > 0 {
+            write!(out, ", {} withheld", counts.withheld)?;
+        }
         if *unchecked > 0 {
             write!(out, ", {unchecked} unchecked, which may be lost or still in the tube")?;
         }

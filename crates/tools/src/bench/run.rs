@@ -37,6 +37,8 @@ pub(super) struct State {
     pub(super) deletes_max: u64,
     pub(super) are_workers_needed: bool,
     pub(super) reconnected_at: Duration,
+    /// The boot time at which a connection last failed.
+    failed_at: Duration,
     load_end: Duration,
     reconnects: u64,
     error: Option<BenchError>,
@@ -57,6 +59,7 @@ impl<'a> Run<'a> {
             deletes_max: earlier_deletes,
             are_workers_needed: true,
             reconnected_at: Duration::ZERO,
+            failed_at: Duration::ZERO,
             load_end: plan.duration,
             reconnects: 0,
             error: None,
@@ -149,9 +152,18 @@ impl<'a> Run<'a> {
             Some(session) => session,
             None => self.reconnect()?,
         };
-        let result = step(&mut session)?;
+        let result = step(&mut session).inspect_err(|_| self.state().failed_at = since_boot())?;
         *slot = Some(session);
         Ok(result)
+    }
+
+    /// Replaces a session that was idle while another one failed. Otherwise each producer would spend a put on finding
+    /// its connection dead, and a short outage would look long.
+    pub(super) fn replace_if_suspect(&self, session: &mut Session<'a>) {
+        let is_suspect = session.opened_at < self.state().failed_at;
+        if is_suspect && let Ok(new) = self.reconnect() {
+            *session = new;
+        }
     }
 
     fn reconnect(&self) -> Result<Session<'a>, BenchError> {

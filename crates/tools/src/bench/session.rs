@@ -9,6 +9,7 @@ use super::error::BenchError;
 use super::plan::Plan;
 use crate::plain::{ClientPorts, Connection, Fields};
 use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_system::clock::since_boot;
 
 /// A connection is given up after this long without a reply. That is far longer than a failover.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -17,6 +18,8 @@ pub(super) const TTR_SECONDS: u32 = 10;
 pub(super) struct Session<'a> {
     plan: &'a Plan,
     connection: Connection,
+    /// The boot time.
+    pub(super) opened_at: Duration,
 }
 
 /// The statistics of the tube.
@@ -31,8 +34,11 @@ impl<'a> Session<'a> {
     /// Checks each reply, because a connection that stayed on `default` would touch the application's jobs.
     pub(super) fn open(plan: &'a Plan) -> Result<Self, BenchError> {
         let connection = Connection::open(&ClientPorts::plain(&plan.address), REPLY_TIMEOUT);
-        let mut session =
-            Self { plan, connection: connection.map_err(|it| unreachable(plan, it))? };
+        let mut session = Self {
+            plan,
+            connection: connection.map_err(|it| unreachable(plan, it))?,
+            opened_at: since_boot(),
+        };
         session.require(Command::Use(plan.tube.clone()), &Reply::Using(plan.tube.clone()))?;
         session.require(Command::Watch(plan.tube.clone()), &Reply::Watching(2))?;
         session.require(Command::Ignore(TubeName::default_tube()), &Reply::Watching(1))?;
