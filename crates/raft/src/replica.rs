@@ -461,6 +461,8 @@ impl Replica {
         }
         cost.ops += state.applied_ops - ops_before;
         cost.replied_bytes += observer.body_bytes;
+        // Puts that are admitted before the eviction must see the new jobs.
+        self.memory().hot.set(state.queue.hot_bytes() + state.queue.table_bytes());
         self.applying.lock().charge(observer.began, since_boot());
         if let Some(status) = state.queue.member(signature.member) {
             self.outbox.applied(status.incarnation, status.last);
