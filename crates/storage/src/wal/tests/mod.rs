@@ -324,6 +324,8 @@ fn an_idle_log_writes_one_mark_and_no_more() {
         }
         assert_eq!(bench.wal.state().records_written, written);
     }
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(bench.wal.state().records_written, 6);
 }
 
 #[test]
