@@ -24,7 +24,10 @@ fn permissions_change_in_place_and_close_only_the_workers_that_lose_them() {
     let (member, _server) = Machine::created("");
     let host = joined(&member.invite("--agent app --allow put=mail work=mail"));
     let refusal = member.run("cluster invite --agent app --allow put=*").stderr;
-    assert!(refusal.contains("token set app") && !refusal.contains("revoke"), "{refusal}");
+    assert!(
+        refusal.contains("to change its permissions, run `beanpole token set app"),
+        "{refusal}"
+    );
     let [mut producer, mut mail, mut sms] = [(); 3].map(|()| host.client());
     producer.expect("use sms", "UNKNOWN_COMMAND");
     assert!(
@@ -84,4 +87,51 @@ fn an_operator_who_becomes_read_only_loses_their_invitations() {
     assert_eq!(Machine::new().run(&format!("login {spare}")).code, Some(1));
     member.output("token set ops --allow admin");
     operator.output("tube pause default");
+}
+
+#[test]
+fn a_demotion_says_what_a_revocation_would_say() {
+    let (member, _server) = Machine::created("");
+    let operator = member.log_in("--admin ops");
+    operator.invite("--agent web --allow put=* --fleet");
+    operator.output("token new spare --allow admin");
+    let warnings = ["fleets without an invitation: web ", "still valid: spare ", "cluster rotate"];
+    let kept = member.output("token set ops --allow admin");
+    assert!(!warnings.iter().any(|it| kept.contains(it)) && !kept.contains("still open"), "{kept}");
+    for flag in ["--dry-run", ""] {
+        let told = member.output(&format!("token set ops --allow look=* {flag}"));
+        assert!(warnings.iter().all(|it| told.contains(it)), "{told}");
+    }
+}
+
+#[test]
+fn a_change_of_permissions_names_the_invitation_that_keeps_the_old_ones() {
+    let (member, _server) = Machine::created("");
+    for (group, option, host) in [("app", "--uses 2", "app"), ("web", "--fleet", "web-1")] {
+        let invitation =
+            member.json(&format!("cluster invite --agent {group} --allow put=* {option}"));
+        let _host = joined(invitation["token"].as_str().unwrap());
+        let told = member.output(&format!("token set {host} --allow put=mail"));
+        let open = format!("still open: {} ", invitation["name"].as_str().unwrap());
+        assert!(told.contains(&open) && !told.contains("rotate"), "{told}");
+        let told = member.output(&format!("token set {group} --all --allow put=sms"));
+        assert!(!told.contains("still open"), "{told}");
+    }
+}
+
+#[test]
+fn a_reinstalled_host_is_told_how_to_get_its_name_back() {
+    let (member, _server) = Machine::created("");
+    let options = "--agent app --allow put=*";
+    drop(joined(&member.invite(options)));
+    let other = joined(&member.invite("--agent other --allow put=*"));
+    let refusal = member.run(&format!("cluster invite {options}")).stderr;
+    assert!(
+        refusal.contains("another name") && refusal.contains("`beanpole token revoke app`"),
+        "{refusal}"
+    );
+    member.output("token revoke app");
+    for host in [joined(&member.invite(options)), other] {
+        host.client().expect_prefix("put 0 0 60 1\r\nx", "INSERTED");
+    }
 }

@@ -300,8 +300,10 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 }
 
 pub(super) fn taken(name: &str) -> String {
+    let word = beanpole_system::shell::word(name);
     format!(
-        "the token {name} already exists: to change its permissions, run `beanpole token set {name} --allow ..`. Another \
-         host needs another name"
+        "the token {name} already exists: to change its permissions, run `beanpole token set {word} --allow ..`. Another \
+         host needs another name. If its host was reinstalled or has lost its credentials, run `beanpole token revoke {word}`, \
+         which disconnects any host that still uses it, and repeat this command"
     )
 }
