@@ -99,15 +99,42 @@ fn a_job_of_another_client_stops_the_bench_and_is_kept() {
 }
 
 #[test]
-fn a_worker_of_a_pool_is_named_as_the_cause_of_missing_jobs() {
+fn a_late_worker_of_a_pool_stops_the_bench() {
     let server = Single::start();
     server.tube("set bean* pool=all");
     let bench = Bench::start(&server.address(), "");
     let mut worker = server.client();
     worker.expect("watch all", "WATCHING 2");
-    let reserved = worker.expect_prefix("reserve", "RESERVED");
-    worker.expect(&format!("delete {}", reserved.split(' ').nth(1).unwrap()), "DELETED");
+    let outcome = bench.outcome();
+    assert!(outcome.output.contains("has workers"), "{}", outcome.output);
+    assert_eq!(jobs(worker), 0);
+}
+
+#[test]
+fn a_client_that_deletes_jobs_is_named_as_the_cause_of_their_loss() {
+    let server = Single::start();
+    let bench = Bench::start(&server.address(), "");
+    let mut other = server.client();
+    other.expect_prefix(&format!("use {TUBE}"), "USING");
+    crate::support::wait_until("it has deleted a job", crate::support::PATIENCE, || {
+        let found = other.ask("peek-delayed").unwrap();
+        found
+            .split(' ')
+            .nth(1)
+            .is_some_and(|id| other.ask(&format!("delete {id}")).unwrap() == "DELETED")
+    });
     let outcome = bench.interrupt();
     assert!(outcome.output.contains("another client deletes jobs"), "{}", outcome.output);
-    assert_eq!(jobs(worker), 0);
+    assert_eq!(jobs(other), 0);
+}
+
+#[test]
+fn a_stall_of_deliveries_shows_in_the_result() {
+    let server = Single::start();
+    let bench = Bench::start(&server.address(), "");
+    server.client().expect(&format!("pause-tube {TUBE} 4"), "PAUSED");
+    bench.wait_for_second(|_, deletes| deletes == 0);
+    bench.wait_for_work();
+    let outcome = bench.interrupt();
+    assert!(outcome.number("longest_wait_ms") > 2000.0, "{}", outcome.output);
 }

@@ -106,12 +106,17 @@ fn is_clean(run: &Run<'_>, session: &mut Session<'_>) -> Result<bool, BenchError
     Ok(is_backlog_empty && (jobs == 0 || run.has_failed()))
 }
 
-/// Fails the run if another client deletes its jobs, as the workers of a pool do. Returns the number of jobs in the tube.
+/// Fails the run if another client watches the tube or deletes its jobs, as the workers of a pool do. Returns the number of jobs in the tube.
 fn check_tube(run: &Run<'_>, session: &mut Session<'_>) -> Result<u64, BenchError> {
     let stats = session.tube_stats()?;
     let deletes_max = run.state().deletes_max;
     if stats.deletes > deletes_max {
         run.fail(BenchError::ForeignDeletes(run.plan.tube.clone()));
+    }
+    // A connection that was replaced may still be counted.
+    let own_watchers = 2 * run.plan.connections as u64 + 1 + run.state().connection_attempts;
+    if stats.watchers > own_watchers {
+        run.fail(BenchError::HasWorkers(run.plan.tube.clone()));
     }
     Ok(stats.jobs)
 }

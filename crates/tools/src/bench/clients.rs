@@ -72,9 +72,12 @@ fn take_job(run: &Run<'_>, session: &mut Session<'_>) -> Result<(), BenchError> 
     // A damaged body is no delivery, so the audit will count its job as lost.
     if let Some(number) = run.bodies.number(&body) {
         let mut state = run.state();
+        let job = state.ledger.backlog().find(|job| job.number == number);
+        let waited =
+            job.map_or(Duration::ZERO, |job| run.now().saturating_sub(job.acknowledged_at));
         state.ledger.note_delivery(number, outcome);
         if outcome == DeleteOutcome::Deleted {
-            state.meter.note_delete();
+            state.meter.note_delete(waited);
         }
     }
     reply.map(drop)

@@ -14,7 +14,9 @@ pub enum BenchError {
     #[error("{0}")]
     Invalid(String),
     /// A connection has failed.
-    #[error("no answer from {0}: {1}. Check that an agent or a server listens there, without TLS")]
+    #[error(
+        "no answer from {0}: {1}. Check that an agent or a server listens there, without TLS, and that its cluster has a quorum"
+    )]
     Unreachable(String, io::Error),
     /// A command has got this reply.
     #[error("the server answered `{0}` with {1}")]

@@ -31,6 +31,8 @@ pub(super) struct Meter {
     ended_puts: u64,
     /// When the current pause began, or when the next one will.
     pause_start: Duration,
+    /// The longest time from a put's reply until the delete of its job, including its delay.
+    pub(super) longest_wait: Duration,
     interval: Period,
     total: Period,
 }
@@ -46,11 +48,19 @@ struct Period {
 impl Meter {
     pub(super) fn new(pace: Pace) -> Self {
         let [interval, total] = [Duration::ZERO; 2].map(Period::new);
-        Self { pace, ended_puts: 0, pause_start: Duration::ZERO, interval, total }
+        Self {
+            pace,
+            ended_puts: 0,
+            pause_start: Duration::ZERO,
+            longest_wait: Duration::ZERO,
+            interval,
+            total,
+        }
     }
 
     pub(super) fn note_put(&mut self, outcome: PutOutcome, due: Duration, now: Duration) {
         self.ended_puts += 1;
+        self.note_pause(now);
         // Quick refusals would make an outage look fast.
         if outcome != PutOutcome::Refused {
             self.interval.note_latency(now.saturating_sub(due), 1);
@@ -59,12 +69,12 @@ impl Meter {
         if matches!(outcome, PutOutcome::Acknowledged(_)) {
             self.interval.puts += 1;
             self.total.puts += 1;
-            self.note_pause(now);
             self.pause_start = self.pace.due(self.ended_puts).unwrap_or(now).max(now);
         }
     }
 
-    pub(super) fn note_delete(&mut self) {
+    pub(super) fn note_delete(&mut self, waited: Duration) {
+        self.longest_wait = self.longest_wait.max(waited);
         self.interval.deletes += 1;
     }
 
@@ -155,6 +165,13 @@ mod tests {
     fn a_stall_counts_for_every_put_that_it_delays() {
         let figures = acknowledged_at(&[1, 450, 450, 450, 450]).finish(SECOND / 2);
         assert_eq!((figures.p50_ms.unwrap().round(), figures.longest_pause_ms), (150.0, 350.0));
+    }
+
+    #[test]
+    fn a_put_that_stays_unanswered_beyond_the_end_counts_as_a_pause() {
+        let mut meter = acknowledged_at(&[1]);
+        meter.note_put(PutOutcome::Unanswered, SECOND / 10, 10 * SECOND);
+        assert_eq!(meter.finish(SECOND / 2).longest_pause_ms, 9900.0);
     }
 
     #[test]

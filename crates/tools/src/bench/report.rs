@@ -8,7 +8,10 @@ use serde::Serialize;
 use super::error::BenchError;
 use super::ledger::Counts;
 use super::meter::Figures;
-use super::plan::{Pace, Plan};
+use super::plan::{DELAY_SECONDS, Pace, Plan};
+
+/// A job that takes longer than this shows that deliveries have stalled.
+const USUAL_WAIT_MS_MAX: u64 = (DELAY_SECONDS as u64 + 1) * 1000;
 
 /// The result of a bench, which can be displayed or serialized.
 #[derive(Debug, Serialize)]
@@ -17,6 +20,7 @@ pub struct Report {
     pub(super) seconds: f64,
     #[serde(flatten)]
     pub(super) figures: Figures,
+    pub(super) longest_wait_ms: u64,
     #[serde(flatten)]
     pub(super) counts: Counts,
     pub(super) unsent: u64,
@@ -39,6 +43,9 @@ impl fmt::Display for Report {
         writeln!(out, "puts: {puts} acknowledged in {seconds:.1} s, {rate:.0} per second")?;
         let [p50, p99, pause] = times(figures);
         writeln!(out, "latency: p50 {p50}, p99 {p99}, longest pause {pause}")?;
+        if self.longest_wait_ms > USUAL_WAIT_MS_MAX {
+            writeln!(out, "longest wait of a job for a worker: {} ms", self.longest_wait_ms)?;
+        }
         let exceptions = [
             ("reconnects", self.reconnects),
             ("refused puts", counts.refused),

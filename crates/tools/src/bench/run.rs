@@ -37,6 +37,8 @@ pub(super) struct State {
     pub(super) deletes_max: u64,
     pub(super) are_workers_needed: bool,
     pub(super) reconnected_at: Duration,
+    /// The attempts to reconnect, whether or not they have succeeded.
+    pub(super) connection_attempts: u64,
     /// The boot time at which a connection last failed.
     failed_at: Duration,
     load_end: Duration,
@@ -59,6 +61,7 @@ impl<'a> Run<'a> {
             deletes_max: earlier_deletes,
             are_workers_needed: true,
             reconnected_at: Duration::ZERO,
+            connection_attempts: 0,
             failed_at: Duration::ZERO,
             load_end: plan.duration,
             reconnects: 0,
@@ -167,6 +170,7 @@ impl<'a> Run<'a> {
     }
 
     fn reconnect(&self) -> Result<Session<'a>, BenchError> {
+        self.state().connection_attempts += 1;
         let session = Session::open(self.plan)?;
         let mut state = self.state();
         state.reconnects += 1;
@@ -181,6 +185,7 @@ impl<'a> Run<'a> {
         Report {
             seconds: end.as_secs_f64(),
             figures: state.meter.finish(end),
+            longest_wait_ms: state.meter.longest_wait.as_millis() as u64,
             counts: state.ledger.counts(),
             unsent: state.meter.unsent(end),
             reconnects: state.reconnects,
