@@ -72,7 +72,7 @@ fn take_job(run: &Run<'_>, session: &mut Session<'_>) -> Result<(), BenchError> 
     // A damaged body is no delivery, so the audit will count its job as lost.
     if let Some(number) = run.bodies.number(&body) {
         let mut state = run.state();
-        let job = state.ledger.backlog().find(|job| job.number == number);
+        let job = state.ledger.job(number);
         let waited =
             job.map_or(Duration::ZERO, |job| run.now().saturating_sub(job.acknowledged_at));
         state.ledger.note_delivery(number, outcome);

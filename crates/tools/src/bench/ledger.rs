@@ -86,6 +86,10 @@ impl Ledger {
         self.backlog.values().flatten().copied()
     }
 
+    pub(super) fn job(&self, number: u64) -> Option<Job> {
+        *self.backlog.get(&number)?
+    }
+
     /// Returns the number of the new job.
     pub(super) fn begin_put(&mut self) -> u64 {
         let number = self.next_number;
