@@ -14,19 +14,21 @@ const VALUE_BYTES_MAX: usize = 4096;
 const LINE_BYTES_MAX: usize = 160;
 
 /// The properties that Laravel's traits add to every job.
-const LARAVEL_PROPERTIES: [&str; 12] = [
+const LARAVEL_PROPERTIES: [&str; 14] = [
     "afterCommit",
     "chainCatchCallbacks",
     "chainConnection",
     "chainQueue",
     "chained",
     "connection",
+    "debounceOwner",
     "deduplicator",
     "delay",
     "job",
     "messageGroup",
     "middleware",
     "queue",
+    "uniqueLockOwner",
 ];
 
 /// What Laravel serializes in place of an Eloquent model.
