@@ -25,6 +25,8 @@ fn handle_signals(notice: &'static str) -> io::Result<()> {
     let mut signals =
         handle(&[SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()])?;
     let mut hangup = handle(&hangup)?;
+    // These are meant for a server or for PHP-FPM. Their handlers stay, so they are ignored.
+    handle(&[SignalKind::user_defined1(), SignalKind::user_defined2()])?;
     let wait = async move {
         tokio::select! {
             () = signals.next() => {}

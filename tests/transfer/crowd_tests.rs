@@ -84,9 +84,10 @@ fn a_move_by_puts_does_not_bring_the_jobs_that_another_has_staged() {
 #[ignore = "long: .ci/run transfers"]
 fn a_move_of_many_busy_tubes_survives_every_fault_at_every_step() {
     use Fault::*;
+    let mut scene = Scene::new(3);
     try_at_each_point(
-        Scene::new(3),
         &[CutConnection, CloseTerminal, SecondCommand, KillLeader, Kill(Sequel::Repeat)],
+        |fault, point| try_fault(&mut scene, fault, point),
     );
 }
 
@@ -96,12 +97,15 @@ fn a_change_of_method_survives_every_fault_at_every_step() {
     use Sequel::*;
     let sequels =
         [MoveChosenTubes, MoveToAddress, Import, ImportToAddress, ResumeAndImport, ResumeAndMove];
-    try_at_each_point(Scene::new(1), &sequels.map(Fault::Kill));
+    // A move takes a step for each receipt at its target, so those of earlier trials would use up the points.
+    try_at_each_point(&sequels.map(Fault::Kill), |fault, point| {
+        try_fault(&mut Scene::new(1), fault, point);
+    });
 }
 
-fn try_at_each_point(mut scene: Scene, faults: &[Fault]) {
+fn try_at_each_point(faults: &[Fault], mut trial: impl FnMut(Fault, usize)) {
     for &fault in faults {
-        (0..POINTS).for_each(|point| try_fault(&mut scene, fault, point));
+        (0..POINTS).for_each(|point| trial(fault, point));
         writeln!(std::io::stderr(), "| Many tubes, {fault:?} | {POINTS} points |")
             .expect("stderr is open");
     }

@@ -81,6 +81,27 @@ fn client_of(member: &Machine) -> Client {
 }
 
 #[test]
+fn an_idle_follow_ends_as_soon_as_a_newer_command_has_taken_over() {
+    let scene = Scene::new(1);
+    let mut follower = Follower::on_member(&scene);
+    scene.expect(&format!("move --from {}", follower.source.address()), 0, "Moved: 0.");
+    follower.expect_log("a newer command has taken over");
+    assert_eq!(follower.process.wait_for_end(PATIENCE).unwrap().code(), Some(1));
+}
+
+#[test]
+fn follow_ignores_the_user_signals() {
+    let scene = Scene::new(1);
+    let mut follower = Follower::on_member(&scene);
+    for signal in [Signal::USR1, Signal::USR2] {
+        follower.process.signal(signal).unwrap();
+        follower.put();
+        follower.expect_arrival(scene.target.client(0));
+    }
+    follower.stop();
+}
+
+#[test]
 fn follow_reports_a_frozen_source_and_goes_on_at_once() {
     let scene = Scene::new(1);
     let (mut server, address) = source(Target::Beanpole, None).unwrap();

@@ -148,3 +148,36 @@ fn an_import_by_puts_is_not_begun_again_without_its_address() {
     scene.expect(&line, 1, "Continue it with --to 127.0.0.1:11310.");
     assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
 }
+
+#[test]
+fn a_move_does_not_bring_the_jobs_of_an_imported_binlog() {
+    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
+    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let mut client = server.connect();
+    for id in 1..=600 {
+        put(&mut client, "a", (1, if id == 333 { 3600 } else { 0 }), 0);
+    }
+    let import = format!("import --from {} --to", dir.path().display());
+    let line = format!("move --from {address}");
+    for (jobs, code) in [(300, 1), (600, 0)] {
+        server.kill();
+        scene.expect(&format!("tube set default max_jobs={jobs}"), 0, "");
+        let said = scene.expect(&import, code, "put 300 jobs").stdout;
+        scene.expect("tube set default max_jobs=9000", 0, "");
+        server.restart();
+        client = server.connect();
+        for line in [&line, &format!("{line} --dry-run")] {
+            scene.expect(line, 1, "a binlog that was imported");
+        }
+        scene.expect("cluster status", 0, &format!("jobs {jobs},"));
+        assert!(said.contains("Do not start beanstalkd"), "{said}");
+    }
+    for id in (1..=600).filter(|id| *id != 333) {
+        client.expect(&format!("delete {id}"), "DELETED");
+    }
+    scene.expect(&line, 1, "such as job 333.");
+    scene.expect(&format!("{line} --to {}", scene.target.address(0)), 0, "Moved: 1.");
+    let (mut other, address) = source(Target::Beanpole, None).unwrap();
+    put(&mut other.connect(), "b", (1, 0), 0);
+    scene.expect(&format!("move --from {address}"), 0, "Moved: 1.");
+}

@@ -40,6 +40,10 @@ use crate::transfer::{
     Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, warn,
 };
 
+/// It is printed before the first job is sent, because it also applies to an import that is interrupted.
+const NO_RESTART: &str =
+    "Do not start beanstalkd on this binlog again, or it would deliver the same jobs.";
+
 /// An import with all its options.
 pub struct Order<'a> {
     /// beanstalkd's binlog directory.
@@ -145,7 +149,7 @@ impl Order<'_> {
         let is_stopped = AtomicBool::new(false);
         let control = Control::new(&is_stopped);
         if !self.is_json {
-            writeln!(out, "{NEW_IDS}").map_err(ImportError::Print)?;
+            writeln!(out, "{NEW_IDS}\n{NO_RESTART}").map_err(ImportError::Print)?;
         }
         let has_journal = Journal::exists(&ports.name, log, survey);
         // The target does not know how far an import has come that began before its upgrade.

@@ -3,7 +3,7 @@
 //! The jobs are numbered tube by tube, in the order in which beanstalkd would deliver or kick them. The step that publishes
 //! a batch also stores the numbers that have arrived, so a repetition needs nothing but the binlog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringTreemap;
 
@@ -11,6 +11,7 @@ use super::error::ImportError;
 use super::jobs::delay_of;
 use super::journal::Journal;
 use super::summary::Summary;
+use crate::transfer::imported::{self, MARKS_MAX, Mark};
 use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
 use crate::transfer::{
     self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError, listed,
@@ -44,6 +45,7 @@ pub(super) fn import(
     if earlier.len() == survey.jobs() {
         return Ok(earlier.len());
     }
+    imported::record(target, &marks(log, survey, summary)?)?;
     Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
     report.expect(survey.jobs() - earlier.len());
     let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
@@ -100,7 +102,7 @@ fn require_no_move(
     let (mut staged_ids, mut published_ids) = (Vec::new(), Vec::new());
     for job in log.jobs(survey, true) {
         let job = job.map_err(ImportError::from)?;
-        let fingerprint = fingerprint(job.facts.id, hash_of(&job.body));
+        let fingerprint = fingerprint_of(&job);
         staged_ids.extend(staged.contains(&fingerprint).then_some(job.facts.id));
         published_ids.extend(published.contains(&fingerprint).then_some(job.facts.id));
     }
@@ -111,6 +113,25 @@ fn require_no_move(
         return Err(TransferError::DeliveredByMove(listed(published_ids)).into());
     }
     Ok(())
+}
+
+/// Marks a sample of all jobs, and one job of each tube and state, because workers may leave only a few buried or delayed ones.
+fn marks(log: &Log, survey: &Survey, summary: &Summary) -> Result<Vec<Mark>, ImportError> {
+    let sampled = BTreeSet::from_iter(summary.sampled_ids().take(MARKS_MAX / 2));
+    let (mut marks, mut lines) = (Vec::new(), BTreeSet::new());
+    for job in log.jobs(survey, true) {
+        let job = job?;
+        let is_first =
+            lines.len() < MARKS_MAX / 2 && lines.insert((job.tube.clone(), state_of(&job)));
+        if is_first || sampled.contains(&job.facts.id) {
+            marks.push((job.facts.id, fingerprint_of(&job)));
+        }
+    }
+    Ok(marks)
+}
+
+fn fingerprint_of(job: &Job) -> u64 {
+    fingerprint(job.facts.id, job.tube.as_str(), hash_of(&job.body))
 }
 
 struct Importer<'a> {

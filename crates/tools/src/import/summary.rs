@@ -92,6 +92,11 @@ impl Summary {
             .collect()
     }
 
+    /// The ids of the jobs in [`Self::sample`].
+    pub(super) fn sampled_ids(&self) -> impl Iterator<Item = u64> {
+        self.sample().into_iter().step_by(2)
+    }
+
     pub(super) fn counts(&self) -> Counts {
         let lines = self.tubes.iter().flat_map(|(tube, tally)| {
             let states = transfer::State::ALL.map(|state| (tube.clone(), state));

@@ -29,6 +29,7 @@ use self::error::Outcome;
 use self::oversized::SizeCheck;
 use self::source::Census;
 use self::staged::Staged;
+use self::staged::recognition::require_not_imported;
 pub use self::without_source::finish_without_source;
 use crate::plain::ClientPorts;
 use crate::transfer::{
@@ -158,6 +159,7 @@ impl Order<'_> {
         let tubes = from.tubes(self.tubes)?;
         Report::new("moved").paused(&paused);
         if let Some(target) = target {
+            require_not_imported(from, target)?;
             let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
             used.dedup();
             target.transfers()?.iter().for_each(|transfer| warn(&transfer.to_string()));
@@ -270,6 +272,7 @@ impl Run<'_> {
         let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
         loop {
             if let Some(staged) = staged {
+                staged.review_transfers((from, report), order.tubes)?;
                 staged.settle_leftovers((from, report), order.tubes)?;
             }
             if control.is_stopped() {
@@ -303,7 +306,7 @@ impl Run<'_> {
         if self.order.tubes.is_empty() && !self.control.is_stopped() {
             self.ends.from.warn_of_hidden_jobs()?;
         }
-        self.staged.iter().try_for_each(Staged::warn_of_others)?;
+        self.staged.iter().try_for_each(|it| it.warn_of_others(&self.ends.from).map(drop))?;
         let Census { counts: left, reserved, .. } = self.ends.from.census(self.order.tubes)?;
         let jobs = self.report.total();
         let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": false});

@@ -92,6 +92,13 @@ pub enum TransferError {
          repeat the command. If this is another server with equal jobs, let its workers finish them"
     )]
     SourceReturned(String),
+    /// The source has the job with this id in common with an imported binlog.
+    #[error(
+        "the source has jobs of a binlog that was imported into the target, wholly or in part, such as job {0}. They would \
+         arrive twice. Stop the source, and repeat the import if it is unfinished. To move all jobs regardless, pass --to \
+         with a client address of the target"
+    )]
+    Imported(u64),
 }
 
 /// The error `E` of a command, or one of its transfer.

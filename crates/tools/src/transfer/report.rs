@@ -20,7 +20,7 @@ pub(crate) const NEW_IDS: &str = "Jobs get new ids, and their ages and counters 
      An id that an application has saved can name another job afterwards. Only `beanpole import --data-dir` keeps ids.";
 
 /// A warning whose cause lasts is repeated after this time.
-pub(super) const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most tubes that one warning names.
 const NAMED_TUBES_MAX: usize = 10;

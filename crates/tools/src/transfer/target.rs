@@ -83,6 +83,11 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Returns when the target has answered a read, for which it needs a majority.
+    pub(crate) fn wait_until_available(&self) -> Result<(), TransferError> {
+        self.transfers().map(drop)
+    }
+
     /// One of [`Self::transfers`].
     pub(crate) fn transfer_named(&self, name: &str) -> Result<TransferStatus, TransferError> {
         self.transfers()?
@@ -256,6 +261,20 @@ impl Transfer<'_> {
         self.step(StagingChange::Publish { publish: ids.to_vec(), discard, done }).map(drop)
     }
 
+    /// Stores `done` in place of the progress so far.
+    pub(super) fn replace_progress(&mut self, done: Vec<(u64, u64)>) -> Result<(), TransferError> {
+        self.step(StagingChange::Publish { publish: Vec::new(), discard: Vec::new(), done })
+            .map(drop)
+    }
+
+    /// Fails if another command has opened the transfer. The request has the number of the last step, so the target takes
+    /// it for a repetition, and writes nothing.
+    pub(crate) fn require_unfenced(&mut self) -> Result<(), TransferError> {
+        let done = self.done.clone();
+        let change = StagingChange::Publish { publish: Vec::new(), discard: Vec::new(), done };
+        self.numbered_step(self.number, change).map(drop)
+    }
+
     /// Only for a source that keeps its jobs.
     pub(crate) fn discard_all(&mut self) -> Result<(), TransferError> {
         self.publish(&[], &Vec::from_iter(self.staged_jobs()?.iter().map(|job| job.id)))
@@ -272,7 +291,15 @@ impl Transfer<'_> {
     }
 
     fn step(&mut self, change: StagingChange) -> Result<Vec<(u64, StagingRefusal)>, TransferError> {
-        let (transfer, command, number) = (self.name.clone(), self.command, self.number + 1);
+        self.numbered_step(self.number + 1, change)
+    }
+
+    fn numbered_step(
+        &mut self,
+        number: u64,
+        change: StagingChange,
+    ) -> Result<Vec<(u64, StagingRefusal)>, TransferError> {
+        let (transfer, command) = (self.name.clone(), self.command);
         match self.target.ask(StagingRequest::Step { transfer, command, number, change })? {
             StagingReply::Applied { number, refused, done } => {
                 (self.number, self.done) = (number, done);

@@ -52,15 +52,16 @@ pub(crate) fn hash_of(body: &[u8]) -> u64 {
     )
 }
 
-/// Identifies a job by its id at the source and the hash of its body. It leaves room for the end of a range.
-pub(crate) fn fingerprint(id: u64, hash: u64) -> u64 {
-    (id ^ hash) % u64::MAX
+/// Identifies a job by its id at the source, its tube and the hash of its body. It leaves room for the end of a range.
+pub(crate) fn fingerprint(id: u64, tube: &str, hash: u64) -> u64 {
+    hash_of(&[&id.to_le_bytes()[..], &hash.to_le_bytes()[..], tube.as_bytes()].concat()) % u64::MAX
 }
 
 /// Leaves receipts for jobs that are about to be published.
 pub(crate) fn record(target: &Target<'_>, jobs: &[StagingJob]) -> Result<(), TransferError> {
     for jobs in jobs.chunks(STAGING_ITEMS_MAX) {
-        let fingerprints = Vec::from_iter(jobs.iter().map(|job| fingerprint(job.id, job.hash)));
+        let fingerprints =
+            Vec::from_iter(jobs.iter().map(|job| fingerprint(job.id, &job.tube, job.hash)));
         let name = format!("receipt-{:016x}", random::number());
         target.open(&name, "", "", &RECEIPT_SAMPLE)?.publish_and_record(&fingerprints)?;
     }
@@ -72,7 +73,7 @@ pub(crate) fn staged(target: &Target<'_>) -> Result<BTreeSet<u64>, TransferError
     let mut all = BTreeSet::new();
     for transfer in target.transfers()?.iter().filter(|it| !it.is_import()) {
         let jobs = target.staged_jobs(&transfer.name)?;
-        all.extend(jobs.iter().map(|job| fingerprint(job.id, job.hash)));
+        all.extend(jobs.iter().map(|job| fingerprint(job.id, &job.tube, job.hash)));
     }
     Ok(all)
 }

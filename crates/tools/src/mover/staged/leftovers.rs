@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use super::batch;
 use super::recognition::{has_same_id, likenesses};
 use crate::mover::error::Outcome;
 use crate::mover::source::Source;
-use crate::transfer::{Report, State, Transfer, TransferError};
+use crate::transfer::{Report, State, Transfer, TransferError, listed, warn};
 use beanpole_protocol::TubeName;
-use beanpole_protocol::admin::StagingJob;
+use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob};
 
 /// Publishes the staged jobs that the source no longer has, and returns the others.
 pub(super) fn examine(
@@ -28,6 +29,31 @@ pub(super) fn examine(
     let exists =
         Vec::from_iter(likenesses(source, &jobs)?.iter().map(|it| it.is_staged_job(has_same_id)));
     Ok(publish_missing(transfer, jobs, &exists, report)?)
+}
+
+/// Stages the leftovers that workers hold as buried jobs. If such a job disappears, its worker has almost certainly finished
+/// it, but may also have released it just before a late delete. One that comes back is staged again with its new state.
+pub(super) fn bury_held(
+    transfer: &mut Transfer<'_>,
+    source: &mut Source,
+    leftovers: &[StagingJob],
+) -> Outcome<()> {
+    let mut held = source.server.job_stats(&Vec::from_iter(leftovers.iter().map(|job| job.id)))?;
+    held.retain(|stats| stats.text("state") == "reserved");
+    if held.is_empty() {
+        return Ok(());
+    }
+    let staged = transfer.staged_jobs()?;
+    held.retain(|stats| staged.iter().any(|job| job.id == stats.number("id") && !job.is_buried));
+    for held in held.chunks(STAGING_ITEMS_MAX) {
+        transfer.stage(held.iter().map(batch::described).collect())?;
+        warn(&format!(
+            "workers at the source hold jobs of an interrupted batch. Unless they give them back, those jobs arrive buried, \
+             so that they do not run twice. Their ids at the source: {}",
+            listed(held.iter().map(|stats| stats.number("id")))
+        ));
+    }
+    Ok(())
 }
 
 /// Publishes the jobs for which `exists` is not true, and returns the others.

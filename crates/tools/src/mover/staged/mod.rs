@@ -3,12 +3,13 @@
 //! A `batch` is read at the source, staged at the target, deleted at the source, and published as far as it got `DELETED`.
 //! No job is ever reserved, so an interruption changes none. `index` finds the jobs, `pause` keeps workers away meanwhile,
 //! and `leftovers` completes an interrupted batch, whose source `recognition` identifies. In each pass,
-//! every tube and state gets a `turn`, whose decisions are in `course`.
+//! every tube and state gets a `turn`, whose decisions are in `course`. `others` deals with the other moves at the target.
 
 mod batch;
 mod course;
 mod index;
 pub(super) mod leftovers;
+mod others;
 mod pause;
 pub(super) mod recognition;
 mod turn;
@@ -20,7 +21,7 @@ use roaring::RoaringTreemap;
 
 use self::index::Index;
 use self::pause::{Keeper, Pauses};
-use self::recognition::{Relation, relation};
+use self::recognition::require_not_imported;
 use super::backoff::Backoff;
 use super::error::Outcome;
 use super::scan::{Key, Line, places};
@@ -29,7 +30,7 @@ use crate::transfer::{
     Control, Counts, Report, State, Target, Transfer, TransferError, listed, unconfirmed, warn,
 };
 use beanpole_protocol::TubeName;
-use beanpole_protocol::admin::{StagingJob, TransferStatus};
+use beanpole_protocol::admin::StagingJob;
 use beanpole_system::clock::since_boot;
 
 /// How long the command leaves jobs alone after a turn in which the target has taken none of them.
@@ -45,6 +46,11 @@ pub(super) struct Staged<'a> {
     /// The target's cluster id when the transfer was opened, if the command follows its source.
     cluster: Option<String>,
     transfer: Transfer<'a>,
+    /// The transfers that this command had before its source restarted, while they have staged jobs.
+    former: BTreeSet<String>,
+    /// The boot times at which other transfers are next reviewed, and named.
+    next_review: Duration,
+    next_reminder: Duration,
     leftovers: Vec<StagingJob>,
     index: Index,
     pauses: Pauses,
@@ -80,6 +86,9 @@ impl<'a> Staged<'a> {
             control,
             transfer: open(target, &source.transfer_name(chosen), source)?,
             cluster: control.follows.then(|| target.cluster_id()).transpose()?,
+            former: BTreeSet::new(),
+            next_review: Duration::ZERO,
+            next_reminder: Duration::ZERO,
             leftovers: Vec::new(),
             index: Index::default(),
             pauses: Pauses::default(),
@@ -117,42 +126,16 @@ impl<'a> Staged<'a> {
         named: Option<&str>,
     ) -> Outcome<()> {
         self.pauses = Pauses::default();
+        require_not_imported(source, self.target)?;
         // Opening the same transfer again would take it back from a newer command.
         if self.transfer.name != source.transfer_name(chosen) {
+            self.former.insert(self.transfer.name.clone());
             self.transfer = open(self.target, &source.transfer_name(chosen), source)?;
             (self.index, self.too_big) = Default::default();
         }
         self.leftovers = leftovers::examine(&mut self.transfer, source, report)?;
         self.delivered = unconfirmed::open_receipts(self.target)?;
-        let tubes = source.tubes(chosen)?;
-        for other in self.other_moves()? {
-            let jobs = self.target.staged_jobs(&other.name)?;
-            // A move of other tubes may be running beside this one.
-            let overlaps = chosen.is_empty()
-                || jobs.iter().filter_map(leftovers::tube_of).any(|it| tubes.contains(&it));
-            let relation = match overlaps {
-                _ if named == Some(&other.name) => Relation::Source,
-                true => relation(source, &other, &jobs)?,
-                false => Relation::Unrelated,
-            };
-            match relation {
-                Relation::Source => {
-                    let mut other = open(self.target, &other.name, source)?;
-                    leftovers::examine(&mut other, source, report)?;
-                    self.transfer.adopt(other)?;
-                    self.leftovers = self.transfer.staged_jobs()?;
-                }
-                Relation::Uncertain => {
-                    return Err(TransferError::Unrecognized {
-                        name: other.name,
-                        address: other.source,
-                    }
-                    .into());
-                }
-                Relation::Unrelated => {}
-            }
-        }
-        Ok(())
+        self.adopt_others((source, report), chosen, named)
     }
 
     /// Moves the leftovers that workers of the source could get, and keeps all their tubes paused until then.
@@ -168,6 +151,7 @@ impl<'a> Staged<'a> {
         self.index.tubes = source.tubes(chosen)?.into_iter().collect();
         // A job is missed if it changes its line meanwhile, as at the end of its delay.
         for _ in 0..ATTEMPTS_MAX {
+            leftovers::bury_held(&mut self.transfer, source, &self.leftovers)?;
             let exposed = self.exposed_leftovers(source)?;
             if exposed.is_empty() {
                 break;
@@ -230,21 +214,6 @@ impl<'a> Staged<'a> {
             () if !held.is_empty() => Err(TransferError::Held(held)),
             () => Ok(()),
         }
-    }
-
-    /// Names the interrupted moves that this command has not taken over.
-    pub(super) fn warn_of_others(&self) -> Result<(), TransferError> {
-        self.other_moves()?
-            .iter()
-            .filter(|it| it.is_interrupted())
-            .for_each(|other| warn(&other.to_string()));
-        Ok(())
-    }
-
-    fn other_moves(&self) -> Result<Vec<TransferStatus>, TransferError> {
-        let mut transfers = self.target.transfers()?;
-        transfers.retain(|it| it.name != self.transfer.name && !it.is_import());
-        Ok(transfers)
     }
 
     fn note_too_big(&mut self, id: u64) {

@@ -10,6 +10,8 @@ use std::time::Duration;
 use crate::mover::error::MoveError;
 use crate::mover::server::Server;
 use crate::mover::source::PAUSE_SECONDS;
+use crate::plain::ClientPorts;
+use crate::transfer::warn;
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::since_boot;
 
@@ -21,8 +23,11 @@ const MARGIN: Duration = Duration::from_secs(4);
 /// How often a [`Keeper`] renews its pauses, and how long it waits for a reply.
 const PROLONG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// After this time, it lets the source's workers go on, because they may be the only ones that still get jobs.
-const PROLONG_MAX: Duration = Duration::from_secs(60);
+/// How soon it tries again after a failure. A source that restarts has forgotten its pauses, and its workers are reconnecting.
+const PROLONG_RETRY: Duration = Duration::from_millis(50);
+
+/// After so many renewals, which take a minute, it lets the source's workers go on. They may be the only ones that still get jobs.
+const RENEWALS_MAX: u32 = 30;
 
 /// The pauses of one connection.
 #[derive(Default)]
@@ -82,22 +87,34 @@ impl Pauses {
 }
 
 impl Keeper {
-    /// It ignores failures, because jobs in doubt are named when they are published.
     pub(super) fn start(source: &Server, tubes: BTreeSet<TubeName>) -> Self {
         let ((running, dropped), ports) = (mpsc::sync_channel(0), source.ports().clone());
-        let prolong = move || {
-            let mut server = Server::connect_within(&ports, PROLONG_INTERVAL)?;
+        drop(thread::Builder::new().spawn(move || Self::run(&ports, &tubes, &dropped)));
+        Self { _running: running }
+    }
+
+    /// Warns once when the pauses are about to end, because only the operator can keep the workers away then.
+    fn run(ports: &ClientPorts, tubes: &BTreeSet<TubeName>, dropped: &mpsc::Receiver<()>) {
+        let prolong = || {
+            let mut server = Server::connect_within(ports, PROLONG_INTERVAL)?;
             tubes.iter().try_for_each(|tube| Pause::new(tube).renew(&mut server).map(drop))
         };
-        let deadline = since_boot() + PROLONG_MAX;
-        drop(thread::Builder::new().spawn(move || {
-            while dropped.recv_timeout(PROLONG_INTERVAL) == Err(RecvTimeoutError::Timeout)
-                && since_boot() < deadline
-            {
-                drop(prolong());
+        let (mut renewals, mut interval, mut has_warned) = (0, PROLONG_INTERVAL, false);
+        while renewals < RENEWALS_MAX
+            && dropped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout)
+        {
+            let is_renewed = prolong().is_ok();
+            renewals += u32::from(is_renewed);
+            interval = if is_renewed { PROLONG_INTERVAL } else { PROLONG_RETRY };
+            let is_exposed = !is_renewed || renewals == RENEWALS_MAX;
+            if is_exposed && !std::mem::replace(&mut has_warned, true) {
+                warn(&format!(
+                    "a batch may be on both servers, and the move cannot keep these tubes paused at the source: {}. Stop \
+                     their workers there until the move has gone on, or the jobs of that batch can run twice",
+                    Vec::from_iter(tubes.iter().map(TubeName::as_str)).join(", ")
+                ));
             }
-        }));
-        Self { _running: running }
+        }
     }
 }
 

@@ -1,14 +1,15 @@
-//! Decides whether a server is the source of an interrupted transfer, and whether it still has the staged jobs.
+//! Decides whether a server is the source of an earlier transfer, and whether it still has the staged jobs.
 //!
 //! A restart changes a server's id and lets it reuse job ids, so the evidence can be ambiguous. No decision may lose a job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::batch;
-use crate::mover::error::MoveError;
+use crate::mover::error::{MoveError, Outcome};
 use crate::mover::source::Source;
-use crate::transfer::unconfirmed::hash_of;
-use beanpole_protocol::admin::{StagingJob, TransferStatus};
+use crate::transfer::unconfirmed::{fingerprint, hash_of};
+use crate::transfer::{Target, TransferError, imported};
+use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, TransferStatus};
 
 /// What a server has under the id of a staged job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +72,39 @@ pub(in crate::mover) fn relation(
     Ok(evidence.relation())
 }
 
+/// Like [`relation`], for a transfer of this very command. Its address has kept its meaning, so a server that has started there
+/// since the last step is the source even with another host name, such as a recreated container gets.
+pub(super) fn relation_to_own(
+    source: &mut Source,
+    transfer: &TransferStatus,
+    jobs: &[StagingJob],
+) -> Result<Relation, MoveError> {
+    match source.stats.number("uptime") <= with_drift(transfer.idle) {
+        true => Ok(Relation::Source),
+        false => relation(source, transfer, jobs),
+    }
+}
+
+/// Fails if `source` has a job of a binlog that was imported into `target`.
+pub(in crate::mover) fn require_not_imported(
+    source: &mut Source,
+    target: &Target<'_>,
+) -> Outcome<()> {
+    let marks = BTreeSet::from_iter(imported::marks(target)?);
+    let ids = Vec::from_iter(marks.iter().map(|(id, _)| *id));
+    for ids in ids.chunks(STAGING_ITEMS_MAX) {
+        let marked = inspect(source, ids, |at, peeked| {
+            let (stats, body) = peeked?;
+            let mark = (ids[at], fingerprint(ids[at], stats.text("tube"), hash_of(&body)));
+            marks.contains(&mark).then_some(ids[at])
+        })?;
+        if let Some(id) = marked.into_iter().flatten().next() {
+            return Err(TransferError::Imported(id).into());
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn has_same_id(source: &Source, transfer: &str) -> bool {
     transfer.starts_with(&source.transfer_name(&[]))
 }
@@ -80,18 +114,29 @@ pub(super) fn likenesses(
     source: &mut Source,
     jobs: &[StagingJob],
 ) -> Result<Vec<Likeness>, MoveError> {
-    let stats = source.server.job_stats(&Vec::from_iter(jobs.iter().map(|job| job.id)))?;
+    let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
+    inspect(source, &ids, |at, peeked| likeness(&jobs[at], peeked))
+}
+
+/// Calls `judge` with each position in `ids` and its job. Only one batch of bodies is in memory at a time.
+fn inspect<T>(
+    source: &mut Source,
+    ids: &[u64],
+    judge: impl Fn(usize, batch::Peeked) -> T,
+) -> Result<Vec<T>, MoveError> {
+    let stats = source.server.job_stats(ids)?;
     // beanstalkd shows a job whose body it is still receiving, and a peek at that would look like damage.
-    let complete = jobs.iter().zip(stats).filter(|(_, stats)| stats.text("state") != "invalid");
-    let (complete, ids): (Vec<_>, Vec<_>) = complete.map(|(job, _)| (job, job.id)).unzip();
-    let (mut found, mut read) = (BTreeMap::new(), 0);
-    while read < ids.len() {
-        for peeked in batch::read(source, &ids[read..])? {
-            found.insert(ids[read], likeness(complete[read], peeked));
-            read += 1;
+    let complete =
+        ids.iter().copied().enumerate().filter(|(at, _)| stats[*at].text("state") != "invalid");
+    let (positions, complete): (Vec<_>, Vec<_>) = complete.unzip();
+    let mut found = BTreeMap::new();
+    while found.len() < complete.len() {
+        for peeked in batch::read(source, &complete[found.len()..])? {
+            let at = positions[found.len()];
+            found.insert(at, judge(at, peeked));
         }
     }
-    Ok(jobs.iter().map(|job| found.get(&job.id).copied().unwrap_or(Likeness::Absent)).collect())
+    Ok((0..ids.len()).map(|at| found.remove(&at).unwrap_or_else(|| judge(at, None))).collect())
 }
 
 fn likeness(job: &StagingJob, peeked: batch::Peeked) -> Likeness {

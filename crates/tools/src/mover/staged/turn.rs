@@ -10,7 +10,7 @@ use crate::mover::error::{MoveError, Outcome};
 use crate::mover::scan::{Key, Line, place_of};
 use crate::mover::source::Source;
 use crate::transfer::unconfirmed::{fingerprint, hash_of};
-use crate::transfer::{Report, State, TransferError, listed};
+use crate::transfer::{Report, State, TransferError, listed, warn};
 use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
 use beanpole_protocol::{Command, Reply};
 use beanpole_system::clock::since_boot;
@@ -163,8 +163,11 @@ impl Staged<'_> {
             let has_fate = |id: &u64| Fate::of(deletion.answer(*id), self.is_leftover(*id)) == fate;
             Vec::from_iter(jobs.iter().map(|job| job.key.1).filter(has_fate))
         });
-        self.transfer.stage(deletion.changed)?;
-        self.transfer.publish(&published, &discarded)?;
+        let undeleted = jobs.iter().filter(|job| !published.contains(&job.key.1));
+        self.transfer
+            .stage(deletion.changed)
+            .and_then(|_| self.transfer.publish(&published, &discarded))
+            .inspect_err(|error| turn.warn_of_staged(undeleted, error))?;
         self.leftovers.retain(|job| !published.contains(&job.id));
         deletion.deleted.iter().for_each(|key| self.index.remove(turn.line, *key));
         turn.report.arrived(&turn.line.0, turn.line.1, published.len() as u64);
@@ -199,7 +202,11 @@ impl Staged<'_> {
             found.push(Found { key: *key, stats });
         }
         self.require_undelivered(&jobs)?;
-        let refused = self.transfer.stage(jobs)?;
+        // A frozen target would stage the batch when it thaws. If the command has ended by then, the next one cannot know that
+        // no delete has followed, and publishes the jobs that workers have finished meanwhile.
+        self.target.wait_until_available()?;
+        let refused =
+            self.transfer.stage(jobs).inspect_err(|error| turn.warn_of_staged(&found, error))?;
         for (id, why) in ids.iter().filter_map(|id| refused.get_key_value(id)) {
             turn.report.refused(*id, &turn.line.0, *why);
             if *why == StagingRefusal::TooBig {
@@ -239,7 +246,7 @@ impl Staged<'_> {
     /// Fails if `move --resume` has published any of these jobs while their source was away.
     fn require_undelivered(&self, jobs: &[StagingJob]) -> Result<(), TransferError> {
         let is_delivered =
-            |job: &&StagingJob| self.delivered.contains(&fingerprint(job.id, job.hash));
+            |job: &&StagingJob| self.delivered.contains(&fingerprint(job.id, &job.tube, job.hash));
         let ids = listed(jobs.iter().filter(is_delivered).map(|job| job.id));
         if ids.is_empty() { Ok(()) } else { Err(TransferError::SourceReturned(ids)) }
     }
@@ -250,6 +257,19 @@ impl Staged<'_> {
 }
 
 impl Turn<'_> {
+    /// Names the jobs that `error` may leave on both servers, unless a newer command takes care of them.
+    fn warn_of_staged<'a>(&self, jobs: impl IntoIterator<Item = &'a Found>, error: &TransferError) {
+        let ids = listed(jobs.into_iter().map(|job| job.key.1));
+        if !ids.is_empty() && !matches!(error, TransferError::Fenced) {
+            warn(&format!(
+                "the target may have staged jobs of tube {} that were not deleted at the source. Keep workers away from \
+                 that tube until you have repeated the command: a job that they have finished by then runs twice. Their \
+                 ids at the source: {ids}",
+                self.line.0
+            ));
+        }
+    }
+
     fn head(&mut self) -> Result<Option<u64>, MoveError> {
         Ok(match self.source.server.ask(&self.line.1.peek())? {
             Reply::Found { id, .. } => Some(id),
