@@ -40,7 +40,7 @@ fn pasted_commands_change_only_the_access_that_they_are_about() {
     let host = Machine::new();
     let _agent = start(&host, &format!("{join} --listen 127.0.0.1:0"), READY);
     let tokens = terminal.run(&format!("beanpole token list {LOCAL}"));
-    assert!(tokens.contains("8d") || tokens.contains("9d"), "--idle was reset: {tokens}");
+    assert!(tokens.contains("in 8 d") || tokens.contains("in 9 d"), "--idle was reset: {tokens}");
     let port = ready_port(&host.log()).unwrap();
     let can_put =
         || Client::tcp(port).unwrap().put("0 9999 60", b"job").unwrap().starts_with("INSERTED");
@@ -94,13 +94,16 @@ fn pasted_commands_add_replace_and_recover_the_members_of_a_created_cluster() {
     first.kill();
     let _first = start(&terminal.host, &terminal.confirmed(&recover), CREATED);
     assert_eq!(terminal.queue(REMOTE), before);
-    let rotate = command_in(&terminal.host.log(), "beanpole cluster rotate");
+    // On the member, a rotation would wait for the idle operator.
+    let rotation = |text: &str| command_in(text, "beanpole cluster rotate") + " --wait 0s";
+    let rotate = rotation(&terminal.host.log());
     assert!(terminal.paste(&rotate, &["tokens"]).contains("beanpole-recovery-"));
 
     join(&Machine::new(), &invited()).kill();
-    let removed = terminal.paste(&terminal.fix(LOCAL, "beanpole cluster remove"), &["members"]);
+    let removed = terminal.run(&terminal.fix(LOCAL, "beanpole cluster remove"));
     terminal.expect_gone("PROBLEM");
-    terminal.paste(&command_in(&removed, "beanpole cluster rotate"), &["tokens"]);
+    assert_eq!(terminal.queue(LOCAL), before);
+    terminal.paste(&rotation(&removed), &["tokens"]);
     terminal.expect_gone("(removed-member)");
 }
 

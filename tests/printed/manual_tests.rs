@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::terminal::{LOCAL, READY, Terminal, command_in, start};
 use crate::import::scene::server;
-use crate::support::{Machine, Target, left_out};
+use crate::support::{Machine, Target, left_out, wait_for_log};
 
 #[test]
 #[ignore = "long: .ci/run long"]
@@ -73,7 +73,7 @@ fn pasted_commands_add_replace_and_remove_the_members_of_a_manual_cluster() {
     terminal.run(&terminal.advised(serve, "chmod"));
     let _first = start(&terminal.host, serve, waiting);
     terminal.run(&terminal.fix("--config own.toml", "beanpole cluster init"));
-    terminal.expect_gone("waiting");
+    wait_for_log(|| terminal.host.log(), READY);
     terminal.fill();
     let addresses = hosts.each_ref().map(|host| configure(host, 0o600));
     let mut servers = hosts.each_ref().map(|host| start(host, serve, waiting));
