@@ -80,7 +80,7 @@ boot() {
         exec systemd-nspawn --quiet --boot --directory "$ROOT" "${NSPAWN[@]}" --register=no --keep-unit
     ) </dev/null >"$ROOT.console" 2>&1 &
     container=$!
-    until inside systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded'; do
+    until [[ $(inside systemctl is-system-running 2>/dev/null) == @(running|degraded) ]]; do
         kill -0 $container
         sleep 0.1
         init=$(pgrep -P $container -x systemd || true)
