@@ -156,6 +156,7 @@ fn is_reading(command: &str) -> bool {
 /// Whether the command has all its required arguments, once its placeholders are filled.
 fn parse(command: &str) -> Result<bool, String> {
     let Some(line) = command.strip_prefix("beanpole ") else { return Ok(true) };
+    let line = line.replace("replace ID {}", "replace ID ADDRESS");
     let words = Vec::from_iter(line.split(' ').map(example).map(OsString::from));
     let incomplete =
         [ErrorKind::MissingRequiredArgument, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
