@@ -67,8 +67,11 @@ groups:
           action: "/readyz on its metrics port gives the cause: log replay, no quorum, or a stalled disk."
 
       # These two cover every problem of `beanpole cluster status`. `for` outlasts the restart of a member.
+      # A member cannot report its crash loop while it is down, so the window bridges those gaps.
       - alert: BeanpoleProblem
-        expr: max by (job, kind) (beanpole_problem{kind!~"settings|declaration|rotation|damaged|dns|disk-slow"}) == 1
+        expr: >-
+          max by (job, kind) (beanpole_problem{kind!~"settings|declaration|rotation|damaged|dns|disk-slow"}) == 1
+          or max by (job, kind) (max_over_time(beanpole_problem{kind="crash-loop"}[45s])) == 1
         for: 90s
         labels: { severity: warning }
         annotations:
@@ -285,6 +288,7 @@ groups:
           unless on (job, tube) (beanpole_tube_dead_letter == 1 or beanpole_tube_watching > 0
           or idelta(beanpole_tube_watching[3m]) != 0 and beanpole_tube_watching
           or beanpole_tube_head_wait_seconds < 10
+          or max_over_time(beanpole_tube_held[2m])
           or beanpole_tube_head_wait_seconds < 300 and on (job) max_over_time(beanpole_tube_jobs{state="reserved"}[2m]) > 0)
         for: 25s
         labels: { severity: warning }

@@ -470,3 +470,22 @@ tests:
             exp_annotations:
               summary: "no worker watches the tube mail of q, which has 1 ready jobs"
               action: "Start its workers. If it has none, check the tube name in the producers."
+
+  - name: a tube that is held back needs no watcher
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_tube_jobs{job="q",instance="a",tube="low",state="ready"}', values: '8x20' }
+      - { series: 'beanpole_tube_watching{job="q",instance="a",tube="low"}', values: '0x20' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="q",instance="a",tube="low"}', values: '0+15x20' }
+      - { series: 'beanpole_tube_held{job="q",instance="a",tube="low",rule="rate"}', values: '1x20' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: BeanpoleTubeUnwatched, exp_alerts: [] }
+
+  - name: a crash loop raises an alert although each crash interrupts its report
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_problem{job="q",instance="a",kind="crash-loop"}', values: '1 1 0 1 0 1 1 0 1 0' }
+    promql_expr_test:
+      - expr: group by (kind) (ALERTS{alertname="BeanpoleProblem",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{kind="crash-loop"}', value: 1 }]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use beanpole_chaos::testbed::Hosts;
 use rustix::process::Signal;
 
-use super::scene::listed;
+use super::scene::{Scene, listed};
 use crate::metrics::{get, get_until};
 use crate::support::{
     CREATED, Client, JOINED, MEMBER, Machine, PATIENCE, left_out, now, wait_for_log, wait_until,
@@ -60,16 +60,7 @@ fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
     ];
     let agent = app
         .start(&format!("agent --join {} --foreground", first.invite(AGENT)), "ready, listening");
-    // It leaves the agent only a follower. The member ports stay open.
-    let firewall = |verb: &str| {
-        for member in [&first, &third] {
-            let rule =
-                format!("rule {verb} to {} ipproto tcp sport 11301 blackhole", hosts.address(3));
-            assert!(
-                member.program(Path::new("ip")).args(rule.split(' ')).status().unwrap().success()
-            );
-        }
-    };
+    let firewall = |verb, members: &[&Machine]| filter_client_ports(&hosts, verb, members);
     let run = |member: &Machine, line: &str| member.run(&format!("cluster {line} {MEMBER}"));
     let until_problem = |is_there: bool, limit| {
         let began = now();
@@ -86,7 +77,8 @@ fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
     };
     until_spare(&second);
 
-    firewall("add");
+    // This leaves the agent only a follower.
+    firewall("add", &[&first, &third]);
     until_problem(true, Duration::from_secs(60));
     let name = format!("the agent app at {}", hosts.address(3));
     wait_for_log(
@@ -99,14 +91,43 @@ fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
     }
     until_spare(&third);
 
-    firewall("del");
+    firewall("del", &[&first, &third]);
     until_problem(false, PATIENCE);
     until_spare(&second);
 
-    // A host that is switched off takes its report with it.
-    firewall("add");
+    // Without any client port, the agent cannot report.
+    firewall("add", &[&first, &second, &third]);
     until_problem(true, Duration::from_secs(60));
+
+    // A host that is switched off is no problem.
+    firewall("del", &[&second]);
+    wait_for_log(|| run(&second, "check").stdout, &name);
     agent.signal(Signal::STOP).unwrap();
     until_problem(false, PATIENCE);
     until_spare(&second);
+}
+
+/// Adds or deletes a rule that drops the answers to the last host. The member ports stay open.
+fn filter_client_ports(hosts: &Hosts, verb: &str, members: &[&Machine]) {
+    let rule = format!("rule {verb} to {} ipproto tcp sport 11301 blackhole", hosts.address(3));
+    for member in members {
+        let status = member.program(Path::new("ip")).args(rule.split(' ')).status();
+        assert!(status.expect("ip is installed").success());
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn members_that_drain_cannot_take_over_an_agent() {
+    let (scene, app) = (Scene::start(&[]), Machine::new());
+    let (first, port) = (&scene.members[0], app.port + 1);
+    let line =
+        format!("agent --join {} --listen 127.0.0.1:{port} --foreground", first.invite(AGENT));
+    let _agent = app.start(&line, "ready, listening");
+    for (draining, code) in [(0..0, 0), (1..3, 1), (0..1, 0)] {
+        scene.servers[draining].iter().for_each(|it| it.signal(Signal::USR1).unwrap());
+        wait_until(&format!("the check exits with {code}"), PATIENCE, || {
+            first.run(&format!("cluster check --agents {MEMBER}")).code == Some(code)
+        });
+    }
 }

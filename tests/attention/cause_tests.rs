@@ -13,6 +13,8 @@ use crate::support::{
     wait_until,
 };
 
+const RESTART: &str = "--config beanpole/member/config.toml";
+
 /// Waits until the metrics at this port have the kind, or no longer have it.
 fn until(port: u16, kind: &str, is_there: bool) {
     wait_until(&format!("{kind} is there: {is_there}"), 4 * PATIENCE, || {
@@ -89,4 +91,85 @@ fn a_member_whose_disk_hangs_is_reported_as_lagging() {
     ["disk-slow", "lagging"].iter().for_each(|kind| until(port, kind, true));
     cluster.heal();
     until(port, "lagging", false);
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_worker_that_hangs_while_it_watches_is_no_worker() {
+    let (member, _server) = Machine::created("");
+    let mut worker = Client::unix(&member.data().join("client.sock")).unwrap();
+    worker.expect_prefix("reserve-with-timeout 0", "TIMED_OUT");
+    (0..2).for_each(|_| _ = worker.put("0 0 600", b"x").unwrap());
+    until(member.port + 80, "no-workers", true);
+    worker.expect_prefix("reserve", "RESERVED");
+    until(member.port + 80, "no-workers", false);
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn three_crashes_in_a_row_are_a_problem_until_a_run_lasts() {
+    let (member, mut server) = Machine::created("");
+    for crashes in 1..=3 {
+        server.kill();
+        server = member.serve(RESTART, "ready, listening");
+        let status = member.output(&format!("cluster status {MEMBER}"));
+        assert_eq!(status.contains("has crashed"), crashes == 3, "{crashes}: {status}");
+    }
+    until(member.port + 80, "crash-loop", true);
+    until(member.port + 80, "crash-loop", false);
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_dismissal_ends_with_its_cause() {
+    let (member, server) = Machine::created("");
+    let run = |line: &str| member.output(&format!("cluster {line} {MEMBER}"));
+    let invite = |life| run(&format!("invite --agent web --fleet --allow put=* --expires {life}"));
+    invite("3d");
+    server.signal(Signal::USR1).unwrap();
+    until(member.port + 80, "draining", true);
+    run("dismiss draining");
+    run("dismiss fleet-invitation");
+    invite("30d");
+    wait_until("the note of the dismissal is empty", 3 * PATIENCE, || {
+        let notes = fs::read_to_string(member.data().join("advice")).unwrap();
+        notes.lines().any(|it| it.starts_with("fleet-invitation") && it.ends_with(' '))
+    });
+    invite("3d");
+    let status = run("status");
+    assert!(status.contains("(fleet-invitation)") && !status.contains("(draining)"), "{status}");
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_backup_without_the_key_files_is_a_problem_and_does_not_count() {
+    let (member, _server) = Machine::created("");
+    let (key, aside) = (member.data().join("credentials/ca.key"), member.path("aside"));
+    fs::rename(&key, &aside).unwrap();
+    member.output(&format!("backup --to copy {MEMBER}"));
+    until(member.port + 80, "key-files", true);
+    fs::rename(&aside, &key).unwrap();
+    until(member.port + 80, "key-files", false);
+    until(member.port + 80, "backup", true);
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_run_file_that_cannot_be_written_is_a_problem() {
+    let (member, _server) = Machine::created("--memory 96M");
+    let runs = member.data().join("runs");
+    fs::remove_dir(&runs).and_then(|()| fs::write(&runs, "")).unwrap();
+    let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
+    wait_until("an eviction fails", 4 * PATIENCE, || {
+        client.put("0 0 60", &[0; 60_000]).unwrap();
+        member.log().contains("cannot write a run file")
+    });
+    let is_listed = || {
+        member
+            .output(&format!("cluster status {MEMBER}"))
+            .contains("member 1 cannot write a run file")
+    };
+    wait_until("it is listed", PATIENCE, is_listed);
+    fs::remove_file(&runs).unwrap();
+    wait_until("it has ended", PATIENCE, || !is_listed());
 }

@@ -146,3 +146,15 @@ fn the_invitation_of_a_fleet_counts_as_a_token_and_its_hash_is_not_logged() {
     // The other one is the invitation that `cluster create` has printed.
     wait_until("both invitations count", PATIENCE, || used() == Some(2.0));
 }
+
+#[test]
+fn the_console_keeps_its_observations_apart_from_the_list() {
+    let (member, _server) = Machine::created("--console");
+    for line in ["tube put mail x", "tube bury mail --yes", "cluster dismiss failed-jobs"] {
+        member.output(&format!("{line} {MEMBER}"));
+    }
+    let page = get(member.port + 80, "/").body;
+    let (list, rest) = page.split_once("<h2>Observations</h2>").unwrap();
+    assert!(list.contains("Advice (backup)") && !list.contains("notice warn"), "{list}");
+    assert!(rest.contains("1 job buried"), "{rest}");
+}

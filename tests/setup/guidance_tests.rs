@@ -83,6 +83,7 @@ fn the_first_of_two_members_is_told_to_remove_the_lost_one() {
     let cluster = first.json("cluster status")["cluster"].clone();
     joined.kill();
     let status = wait_for_log(|| first.run("cluster status").stdout, "lost for good");
+    assert_ne!(first.json("cluster status")["phase"], "serving", "{status}");
     assert!(
         status.contains("`beanpole cluster remove 2`") && !status.contains("cluster recover"),
         "{status}"

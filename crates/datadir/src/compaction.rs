@@ -26,6 +26,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(1);
 const COMPACTION_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// A failed write is retried at once, so its cause is gone if none has failed for this long.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(3);
+
 /// The memory of a record that was copied because it changed during a checkpoint, bytes.
 const COPY_BYTES: usize = 256;
 
@@ -85,7 +88,7 @@ impl Compaction {
             let has_failed = {
                 // Compacted files replace others only while no op is being applied.
                 let _state = state.lock();
-                self.write_and_compact()
+                self.write_and_compact(state)
             };
             self.measure(state, host);
             state.evict();
@@ -100,12 +103,16 @@ impl Compaction {
     }
 
     /// Returns whether the write of a run file has failed.
-    fn write_and_compact(&mut self) -> bool {
+    fn write_and_compact(&mut self, state: &SharedState) -> bool {
         let now = (self.now)();
         self.cold.with(|set| {
             let errors = set.write_sealed();
             if let Some(error) = errors.first() {
                 tracing::error!("cannot write a run file, retrying: {}", Chain(error));
+            }
+            match errors.iter().find(|error| !error.is_full()) {
+                Some(error) => *state.run_failure.lock() = Some((Chain(error).to_string(), now)),
+                None => _ = state.run_failure.lock().take_if(|(_, at)| now > *at + FAILURE_AGE_MAX),
             }
             self.scheduler.advance(set, &self.cold, now);
             !errors.is_empty()

@@ -53,6 +53,8 @@ pub struct SharedState {
     /// Why the last checkpoint has failed, until the next attempt.
     pub(crate) checkpoint_failure: Mutex<Option<String>>,
     pub(crate) checkpoint_obstacle: Mutex<Option<String>>,
+    /// The last error in writing a run file, and its time.
+    pub(crate) run_failure: Mutex<Option<(String, Duration)>>,
     /// Why a snapshot did not fit, and the entry that was applied then.
     pub(crate) snapshot_shortage: Mutex<Option<(String, Option<EntryId>)>>,
     state: Mutex<State>,
@@ -139,6 +141,7 @@ impl SharedState {
         Self {
             checkpoint_failure: Mutex::default(),
             checkpoint_obstacle: Mutex::default(),
+            run_failure: Mutex::default(),
             snapshot_shortage: Mutex::default(),
             state: Mutex::new(state),
             memory,
@@ -156,6 +159,11 @@ impl SharedState {
     /// Like [`Self::checkpoint_failure`], but it lasts through the next attempt, and ends when none is due.
     pub fn checkpoint_obstacle(&self) -> Option<String> {
         self.checkpoint_obstacle.lock().clone()
+    }
+
+    /// Why run files cannot be written, unless the reason is a full disk.
+    pub fn run_failure(&self) -> Option<String> {
+        self.run_failure.lock().clone().map(|(why, _)| why)
     }
 
     /// Why a snapshot did not fit on the disk, unless the state has advanced since.

@@ -62,7 +62,7 @@ kinds! {
         Damaged = "damaged",
         /// A member's disk keeps damaging files.
         DiskFailing = "disk-failing",
-        /// A member cannot write a checkpoint.
+        /// A member cannot write a checkpoint or a run file.
         Checkpoint = "checkpoint",
         /// A member refuses puts for lack of memory.
         MemoryFull = "memory-full",
@@ -70,6 +70,10 @@ kinds! {
         OpenFiles = "open-files",
         /// A member does not know the time zone of a schedule.
         Schedule = "schedule",
+        /// A member keeps crashing soon after its start.
+        CrashLoop = "crash-loop",
+        /// A backup has found that a member's key files are missing.
+        KeyFiles = "key-files",
     }
 }
 
@@ -100,7 +104,7 @@ kinds! {
         Transfer = "transfer",
         /// Jobs are buried, or in dead-letter tubes.
         FailedJobs = "failed-jobs",
-        /// Jobs wait in a tube that no worker watches.
+        /// Jobs wait in a tube from which no worker takes any.
         NoWorkers = "no-workers",
         /// A member has less memory for jobs than its budget allows.
         LowMemory = "low-memory",

@@ -47,6 +47,7 @@ pub(super) async fn warning(client: &Client) -> Option<String> {
         _ => format!("{addresses}, so it cannot fail over there"),
     };
     Some(format!(
-        "the agent cannot reach {finding}. Check `beanpole cluster status`, and open these ports in the firewall"
+        "the agent cannot reach {finding}. Check `beanpole cluster status`. Unless the agent's log gives another cause, \
+         open these ports in the firewall"
     ))
 }

@@ -8,6 +8,9 @@ use beanpole_protocol::admin::Findings;
 /// A mean of fewer fsyncs says nothing about the disk.
 const SYNCS_MIN: u64 = 100;
 
+/// If fewer of them were slow, a high mean comes from a stall that is over.
+const SLOW_PERCENT_MIN: u64 = 5;
+
 #[derive(Default)]
 pub(crate) struct KnownFindings {
     /// The last answer of each other member that still answers.
@@ -21,6 +24,8 @@ pub(crate) struct KnownFindings {
 #[derive(Clone, Copy, Default)]
 pub(super) struct SyncTotals {
     pub(super) count: u64,
+    /// How many of them were slow.
+    pub(super) slow: u64,
     pub(super) time: Duration,
 }
 
@@ -29,19 +34,25 @@ pub(super) struct SyncTotals {
 pub(super) struct RecentSyncs {
     previous: SyncTotals,
     current: SyncTotals,
+    /// The total of slow fsyncs at the last call of `advance`.
+    slow: u64,
 }
 
 impl RecentSyncs {
-    /// Begins a new period, if the current one has enough fsyncs.
+    /// Begins a new period, if the current one has enough fsyncs. If none was slow since the last call, both periods are
+    /// forgotten, because a quiet cluster would never replace them.
     pub(super) fn advance(&mut self, now: SyncTotals) {
-        if now.count >= self.current.count + SYNCS_MIN {
+        if std::mem::replace(&mut self.slow, now.slow) == now.slow {
+            (self.previous, self.current) = (now, now);
+        } else if now.count >= self.current.count + SYNCS_MIN {
             self.previous = std::mem::replace(&mut self.current, now);
         }
     }
 
-    pub(super) fn mean(&self, now: SyncTotals) -> Option<Duration> {
+    pub(super) fn mean_if_often_slow(&self, now: SyncTotals) -> Option<Duration> {
         let count = now.count.saturating_sub(self.previous.count);
-        (count >= SYNCS_MIN)
+        let slow = now.slow.saturating_sub(self.previous.slow);
+        (count >= SYNCS_MIN && slow * 100 >= count * SLOW_PERCENT_MIN)
             .then(|| now.time.saturating_sub(self.previous.time).div_f64(count as f64))
     }
 }
@@ -50,15 +61,27 @@ impl RecentSyncs {
 mod tests {
     use super::*;
 
+    /// The mean after each period, which has fsyncs of 1 ms, and slow ones of so many milliseconds.
+    fn means<const N: usize>(periods: [(u64, u64, u64); N]) -> [Option<u128>; N] {
+        let (mut syncs, mut now) = (RecentSyncs::default(), SyncTotals::default());
+        periods.map(|(fast, slow, millis)| {
+            now.count += fast + slow;
+            now.slow += slow;
+            now.time += Duration::from_millis(fast + slow * millis);
+            syncs.advance(now);
+            syncs.mean_if_often_slow(now).map(|mean| mean.as_millis())
+        })
+    }
+
     #[test]
     fn the_mean_follows_a_disk_that_becomes_slow_and_recovers() {
-        let (mut syncs, mut now) = (RecentSyncs::default(), SyncTotals::default());
-        let means = [(99, 1), (1_000_000, 1), (100, 500), (100, 1)].map(|(count, millis)| {
-            now.count += count;
-            now.time += Duration::from_millis(count * millis);
-            syncs.advance(now);
-            syncs.mean(now).map(|mean| mean.as_millis())
-        });
-        assert_eq!(means, [None, Some(1), Some(500), Some(1)]);
+        let periods = [(0, 99, 500), (1_000_000, 0, 0), (0, 100, 500), (100, 0, 0)];
+        assert_eq!(means(periods), [None, None, Some(500), None]);
+    }
+
+    #[test]
+    fn a_past_stall_does_not_make_the_disk_of_a_quiet_cluster_slow() {
+        assert_eq!(means([(3000, 0, 0), (146, 1, 20_000), (10, 0, 0)]), [None; 3]);
+        assert_eq!(means([(0, 100, 500), (0, 5, 500), (5, 0, 0)]), [Some(500), Some(500), None]);
     }
 }

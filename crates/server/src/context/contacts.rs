@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::polls::Polls;
 use crate::access::{ANONYMOUS, Access};
 use beanpole_protocol::admin::{ClientKey, ClientStatus};
 use beanpole_system::clock::since_boot;
@@ -28,7 +29,7 @@ pub(crate) struct Contacts {
     next_number: AtomicU64,
 }
 
-/// The open trunk of an agent.
+/// An agent, as one of its connections shows it.
 pub(crate) struct AgentLink {
     pub(crate) token: String,
     pub(crate) address: String,
@@ -43,6 +44,7 @@ struct Host {
     /// The members that each open trunk has reported as unreachable. A report ends with its trunk, which is closed
     /// after a few seconds of silence, so a host that is switched off leaves none behind.
     trunks: BTreeMap<u64, Vec<u64>>,
+    polls: Polls,
     version: Option<String>,
     connections: u64,
     sessions: u64,
@@ -92,6 +94,35 @@ impl Contacts {
             agents.extend(host.lock().trunks.values().filter(|it| is_wanted(it)).map(link));
         }
         agents
+    }
+
+    /// Notes that the holder of `token` has asked for the members. A trunk from any address counts as its own, because
+    /// the two ports may see different ones.
+    pub(crate) fn note_poll(&self, token: &str, contact: &Contact, is_serving: bool) {
+        let hosts = self.hosts.lock();
+        let first: ClientKey = (token.to_owned(), None);
+        let mut holders = hosts.range(first..).take_while(|((name, _), _)| name == token);
+        let is_connected = holders.any(|(_, host)| !host.lock().trunks.is_empty());
+        let mut host = contact.host.lock();
+        // Consoles and monitors ask too, and need no trunk.
+        let is_agent = host.access.as_ref().is_some_and(|it| it.status().kind == "client");
+        match is_serving && is_agent && !is_connected {
+            true => host.polls.add(since_boot()),
+            false => host.polls = Polls::default(),
+        }
+    }
+
+    /// The agents that reach only the member port of this member, whose id is `own`.
+    pub(crate) fn agents_without_trunk(&self, own: u64) -> Vec<AgentLink> {
+        let (hosts, now) = (self.hosts.lock(), since_boot());
+        let cut_off = hosts.iter().filter(|(_, host)| host.lock().polls.is_cut_off(now));
+        cut_off
+            .map(|((token, address), _)| AgentLink {
+                token: token.clone(),
+                address: address.clone().unwrap_or_default(),
+                unreached: vec![own],
+            })
+            .collect()
     }
 
     fn host(&self, key: ClientKey) -> Arc<Mutex<Host>> {
@@ -161,6 +192,7 @@ impl Contact {
         host.sessions -= std::mem::replace(&mut self.sessions, sessions as u64);
         (host.sessions, host.has_trunk) = (host.sessions + self.sessions, true);
         host.trunks.entry(self.number).or_default();
+        host.polls = Polls::default();
     }
 
     /// Replaces the trunk's report of the members that its agent cannot reach.

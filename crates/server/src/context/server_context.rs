@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::Offer;
@@ -41,6 +41,9 @@ use beanpole_system::periodic;
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
 /// memory, and refuses puts until enough is free.
 const SHORT_LIVES_MAX: u32 = 3;
+
+/// A crash loop counts as over when the server has served for this long.
+const CRASH_LOOP_NOTICE: Duration = Duration::from_secs(60);
 
 /// How often it then checks the free memory.
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -85,6 +88,8 @@ pub(crate) struct ServerContext {
     awaits_peers: AtomicBool,
     /// Puts are refused after crashes, until there is enough free memory.
     recovering: AtomicBool,
+    /// The uptime at which it began to serve, if that followed a crash loop.
+    served_after_crashes: OnceLock<Duration>,
     /// New connections are closed at once.
     turns_away: AtomicBool,
     stopping: AtomicBool,
@@ -125,6 +130,7 @@ impl ServerContext {
             draining: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
+            served_after_crashes: OnceLock::new(),
             turns_away: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             entry_time: AtomicU64::new(0),
@@ -308,7 +314,11 @@ impl ServerContext {
     /// Starts refusing puts if `short_lives` indicates a crash loop and jobs use much memory. If it returns true, the
     /// caller must run [`Self::recover`].
     pub(crate) fn recovers(&self, short_lives: u32) -> bool {
-        let recovers = short_lives >= SHORT_LIVES_MAX && !self.memory.is_roomy();
+        let is_crash_loop = short_lives >= SHORT_LIVES_MAX;
+        if is_crash_loop {
+            self.served_after_crashes.get_or_init(|| self.uptime());
+        }
+        let recovers = is_crash_loop && !self.memory.is_roomy();
         if recovers {
             tracing::warn!(
                 target: "beanpole",
@@ -320,6 +330,13 @@ impl ServerContext {
             self.memory.set_careful(true);
         }
         recovers
+    }
+
+    /// Whether the last runs have all crashed soon, and this one is still young or refuses puts because of that.
+    pub(crate) fn is_in_crash_loop(&self) -> bool {
+        let is_young = |since: &Duration| self.uptime() < *since + CRASH_LOOP_NOTICE;
+        self.served_after_crashes.get().is_some_and(is_young)
+            || self.recovering.load(Ordering::Relaxed)
     }
 
     /// Waits until there is enough free memory, and then accepts puts again.

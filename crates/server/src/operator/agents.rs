@@ -1,10 +1,10 @@
 //! Which agents cannot reach a member, and which would lose their last one if this member stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::Operator;
 use crate::context::AgentLink;
-use beanpole_protocol::admin::{Agents, Reply, ShareRequest};
+use beanpole_protocol::admin::{AdviceKind, Agents, Reply, ShareRequest};
 use beanpole_queue::Level;
 
 /// Below this level, a member may be too old to name its agents, so that only their reports count.
@@ -14,25 +14,30 @@ const ALL_TELL: Level = Level(6);
 const NAMED_MAX: usize = 5;
 
 impl Operator {
-    /// For each other member, the agents that have reported that they cannot reach it.
-    pub(super) fn cut_off_agents(&self) -> Vec<(u64, Agents)> {
-        let reporting = self.server.contacts.agents(|unreached| !unreached.is_empty());
+    /// For each member, the agents that cannot reach it. One without any trunk cannot report that, so each member also
+    /// names those that it misses itself.
+    pub(super) fn cut_off_agents(&self, own: u64) -> Vec<(u64, Agents)> {
+        let mut reporting = self.server.contacts.agents(|unreached| !unreached.is_empty());
+        // A report about this member is out of date, since it has arrived here.
+        reporting.iter_mut().for_each(|it| it.unreached.retain(|member| *member != own));
+        reporting.extend(self.server.contacts.agents_without_trunk(own));
         let of_member =
             |member| (member, named(reporting.iter().filter(|it| it.unreached.contains(&member))));
         self.member
             .other_members()
             .into_iter()
+            .chain([own])
             .map(of_member)
             .filter(|(_, agents)| agents.count > 0)
             .collect()
     }
 
-    /// None if this member could not serve them.
+    /// The token of each trunk. None if this member could not serve them.
     pub(super) fn connected_agents(&self) -> Agents {
         if !self.server.may_answer() {
             return Agents::default();
         }
-        let tokens: BTreeSet<_> =
+        let tokens: Vec<_> =
             self.server.contacts.agents(|_| true).into_iter().map(|it| it.token).collect();
         Agents::first(tokens.len(), tokens.into_iter())
     }
@@ -40,19 +45,37 @@ impl Operator {
     /// The others are asked for their agents, because a report takes 30 s, and agents before 0.6.0 send none. The
     /// reports tell hosts apart that share a token. Addresses cannot, since each member may see another one.
     pub(super) async fn dependent_agents(&self) -> Agents {
-        let mut agents = self.server.contacts.agents(|_| true);
+        let all = self.server.contacts.agents(|_| true);
+        let mut dependent = Vec::from_iter(&all);
         for (member, reply) in self.ask_others(ShareRequest::Agents).await {
-            let tokens: Option<BTreeSet<String>> = match reply {
-                Some(Reply::Agents(connected)) => Some(connected.names.into_iter().collect()),
-                _ if self.member.level() < ALL_TELL && self.is_up(member) => None,
+            let missing = match reply {
+                _ if self.drains_unlike_this_one(member) => continue,
+                Some(Reply::Agents(connected)) => missing_tokens(&all, member, &connected.names),
+                _ if self.member.level() < ALL_TELL && self.is_up(member) => BTreeSet::new(),
                 _ => continue,
             };
-            let is_absent =
-                |it: &AgentLink| tokens.as_ref().is_some_and(|all| !all.contains(&it.token));
-            agents.retain(|it| it.unreached.contains(&member) || is_absent(it));
+            dependent.retain(|it| it.unreached.contains(&member) || missing.contains(&it.token));
         }
-        named(agents.iter())
+        named(dependent.into_iter())
     }
+
+    /// Such a member cannot take over the puts. If both drain, nothing is lost, and the restart is the remedy.
+    fn drains_unlike_this_one(&self, member: u64) -> bool {
+        let findings = self.member.known_findings().remove(&member).unwrap_or_default();
+        findings.risks.contains_key(AdviceKind::Draining.name()) && !self.server.is_draining()
+    }
+}
+
+/// The tokens of which `member` has fewer trunks than the reports `here` explain. Any of their hosts may be the missing one.
+fn missing_tokens(here: &[AgentLink], member: u64, there: &[String]) -> BTreeSet<String> {
+    let mut surplus = BTreeMap::<&String, i64>::new();
+    for agent in here.iter().filter(|it| !it.unreached.contains(&member)) {
+        *surplus.entry(&agent.token).or_default() += 1;
+    }
+    for token in there {
+        *surplus.entry(token).or_default() -= 1;
+    }
+    surplus.into_iter().filter(|(_, count)| *count > 0).map(|(token, _)| token.clone()).collect()
 }
 
 fn named<'a>(agents: impl Iterator<Item = &'a AgentLink>) -> Agents {
@@ -61,4 +84,21 @@ fn named<'a>(agents: impl Iterator<Item = &'a AgentLink>) -> Agents {
         NAMED_MAX,
         hosts.into_iter().map(|(token, address)| format!("{token} at {address}")),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_does_not_hide_another_one_with_the_same_token() {
+        let agent =
+            |unreached| AgentLink { token: "shop".into(), address: String::new(), unreached };
+        for (reported, trunks_there, expected) in [(vec![], 1, 1), (vec![], 2, 0), (vec![2], 1, 0)]
+        {
+            let (here, there) =
+                ([agent(vec![]), agent(reported)], vec!["shop".to_owned(); trunks_there]);
+            assert_eq!(missing_tokens(&here, 2, &there).len(), expected);
+        }
+    }
 }

@@ -28,12 +28,14 @@ impl Operator {
             .chain(self.memory_problem(member))
             .chain(self.open_files_problem(member))
             .chain(self.schedule_problem(member))
+            .chain(self.crash_loop_problem(member))
+            .chain(self.key_files_problem(member))
             .collect();
         Findings {
             settings: self.settings.clone(),
             problems,
             risks: self.risks(),
-            cut_off_agents: self.cut_off_agents(),
+            cut_off_agents: self.cut_off_agents(member),
             ..Findings::default()
         }
     }
@@ -84,6 +86,13 @@ impl Operator {
         let text = format!("the {memory} of member {member} is full, so it refuses puts");
         let fix = "add workers, close clients, or raise `memory`. `beanpole cluster memory` shows what uses it";
         Some(ProblemKind::MemoryFull.found(text, fix))
+    }
+
+    fn crash_loop_problem(&self, member: u64) -> Option<Problem> {
+        let text =
+            || format!("member {member} has crashed several times in a row, soon after its start");
+        let fix = "read its log and the kernel log. If it ran out of memory, add memory or lower `memory`";
+        self.server.is_in_crash_loop().then(|| ProblemKind::CrashLoop.found(text(), fix))
     }
 
     fn open_files_problem(&self, member: u64) -> Option<Problem> {

@@ -3,7 +3,7 @@
 
 use super::state::Operator;
 use beanpole_protocol::admin::{
-    AccessReply, Problem, ProblemKind, Reply, Request, SealedKeys, SecretText,
+    AccessReply, Problem, ProblemKind, Reply, Request, SealedKeys, SecretText, Setup,
 };
 use beanpole_raft::Refusal;
 use beanpole_system::task;
@@ -37,6 +37,8 @@ impl Operator {
             tracing::error!("this backup will lack the cluster's keys: {error}");
             None
         });
+        let needs_files = self.setup == Setup::Created && self.keyring.is_some();
+        self.survey.lock().lacks_key_files = needs_files && files.is_none();
         let addresses = match files {
             Some(_) => self.member_addresses().await.into_iter().map(|it| it.address).collect(),
             None => Vec::new(),
@@ -51,6 +53,25 @@ impl Operator {
                 addresses,
             });
         reply
+    }
+
+    pub(super) fn key_files_problem(&self, member: u64) -> Option<Problem> {
+        let text = || {
+            format!(
+                "member {member} cannot read its key files, so its backups lack the keys, and it may not start again"
+            )
+        };
+        let fix = "put back `secret`, `ca.key` and `ca.pem` in `credentials` in its data directory, or copy them from \
+                   another member. Then take a backup";
+        self.survey.lock().lacks_key_files.then(|| ProblemKind::KeyFiles.found(text(), fix))
+    }
+
+    /// Ends that problem if the files are back.
+    pub(super) async fn look_for_key_files(&self) {
+        let were_missing = self.survey.lock().lacks_key_files;
+        if were_missing && matches!(self.key_files().await, Ok(Some(_))) {
+            self.survey.lock().lacks_key_files = false;
+        }
     }
 
     /// A superseded cluster must not gain hosts, nor make the backup that looks newest. It keeps serving, because the

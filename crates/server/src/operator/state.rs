@@ -33,6 +33,8 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 #[derive(Clone, Default)]
 pub(super) struct Survey {
     pub(super) has_neglected_tube: bool,
+    /// A backup has missed them, and they are not back yet.
+    pub(super) lacks_key_files: bool,
     /// A time zone that a schedule names, and this member does not know.
     pub(super) unknown_zone: Option<String>,
     /// The members that are reachable, but have not caught up for a while. Only the leader knows them.

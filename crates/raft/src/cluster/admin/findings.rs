@@ -76,6 +76,7 @@ impl Cluster {
         findings.problems.extend(self.disk_problem());
         findings.problems.extend(self.damage_problems());
         findings.problems.extend(self.checkpoint_problem());
+        findings.problems.extend(self.run_file_problem());
         findings.problems.extend(self.quorum_problem());
         findings.problems.extend(self.rollback_problems());
         let Findings { unreachable, unresolved, .. } = self.known.lock().links.clone();
@@ -165,9 +166,21 @@ impl Cluster {
         Some(ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX))
     }
 
+    fn run_file_problem(&self) -> Option<Problem> {
+        let (member, why) = (self.member(), self.store.state.run_failure()?);
+        let text =
+            format!("member {member} cannot write a run file, so its memory fills up: {why}");
+        Some(ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX))
+    }
+
     fn sync_totals(&self) -> SyncTotals {
-        let times = self.store.gauges.sync_times();
-        times.map(|it| SyncTotals { count: it.count(), time: it.sum }).unwrap_or_default()
+        let times = self.store.gauges.sync_times().unwrap_or_default();
+        let slow = times.buckets.iter().filter(|(end, _)| end.is_none_or(|end| end > SLOW_SYNC));
+        SyncTotals {
+            count: times.count(),
+            slow: slow.map(|(_, count)| count).sum(),
+            time: times.sum,
+        }
     }
 
     fn disk_problem(&self) -> Option<Problem> {
@@ -181,7 +194,7 @@ impl Cluster {
             return Some(ProblemKind::DiskFull.found(text, FULL_FIX));
         }
         let totals = self.sync_totals();
-        let mean = self.known.lock().syncs.mean(totals).unwrap_or_default();
+        let mean = self.known.lock().syncs.mean_if_often_slow(totals).unwrap_or_default();
         let why = match health {
             DiskHealth::Well if mean <= SLOW_SYNC => return None,
             DiskHealth::Well => {

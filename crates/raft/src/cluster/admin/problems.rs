@@ -19,8 +19,8 @@ const CHECKS: &str = "check its log, the firewall and the certificates";
 const DNS_FIX: &str =
     "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
-const AGENT_FIX: &str = "let those hosts reach the client port of every member: check the firewall, DNS and the \
-                         agent's log. Until then, stop a member only if `beanpole cluster check --agents` succeeds";
+const AGENT_FIX: &str = "read the cause in the agent's log. It needs the client port and the member port of every member, a \
+                         valid certificate, and current addresses in DNS or --members. Until then, stop a member only if `beanpole cluster check --agents` succeeds";
 
 impl Cluster {
     /// The problems after all members have tested their links. Members before 0.3.0 report none, but the others still
@@ -51,11 +51,14 @@ impl Cluster {
             grouped(failures).filter_map(problem).collect::<Vec<_>>()
         };
         let setup = self.setup().unwrap_or(Setup::Manual);
-        let unreachable_fix = &match self.reaches_quorum(&all[&self.member()]) {
+        let own = &all[&self.member()];
+        let unreachable_fix = &match self.reaches_quorum(own) {
             true => format!(
                 "start that member, or {CHECKS}. If its data is lost, {}",
                 setup.how_to_replace("ID")
             ),
+            // Its established links may still carry a quorum.
+            false if !own.is_closed => format!("start that member with its own data, or {CHECKS}"),
             false => format!(
                 "start that member with its own data, or {CHECKS}. Without a quorum, no member can be added. If a \
                  majority is lost for good, {}",

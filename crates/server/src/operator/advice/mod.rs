@@ -18,8 +18,8 @@ use super::state::Operator;
 use crate::access::{Right, hash};
 use beanpole_member::versions::known_by;
 use beanpole_protocol::admin::{
-    AdviceKind, ClusterStatus, Findings, LimitStatus, LimitsStatus, PHASE_SERVING, Reply, Request,
-    Role, Setup, SetupNotes, SetupReply, SetupRequest,
+    AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING, Reply,
+    Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::text::hex;
@@ -27,6 +27,18 @@ use beanpole_tls::fingerprint;
 
 /// A fleet's invitation is reported this long before it expires, seconds.
 const FLEET_NOTICE: u64 = 7 * 86_400;
+
+/// The advice whose next occurrence is news, although it has the same names. Failed jobs, refusals and missing workers
+/// come and go by design where they are dismissed.
+const EPISODIC: [AdviceKind; 7] = [
+    AdviceKind::FleetInvitation,
+    AdviceKind::Limits,
+    AdviceKind::Transfer,
+    AdviceKind::LowMemory,
+    AdviceKind::LowDisk,
+    AdviceKind::Draining,
+    AdviceKind::Lagging,
+];
 
 /// The pause between two exchanges of notes, and how long a member may take for one.
 const SHARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -114,8 +126,32 @@ impl Operator {
         Reply::Done { text: format!("the advice {kind} {result}") }
     }
 
+    /// The episodic kinds that are dismissed, but do not apply now. Only a leader that hears all members can tell.
+    pub(super) fn unneeded_dismissals(&self) -> Vec<&'static str> {
+        let mut kinds = EPISODIC.map(AdviceKind::name).to_vec();
+        kinds.retain(|kind| self.notes.get(kind).is_some_and(|it| !it.is_empty()));
+        if kinds.is_empty() {
+            return kinds;
+        }
+        let (status, findings) = (self.member.local_status(), self.member.known_findings());
+        let leads =
+            status.members.iter().any(|it| it.contact == Contact::Here && it.role == Role::Leader);
+        let all_serve =
+            status.members.iter().all(|it| findings.get(&it.id).is_some_and(|it| !it.is_closed));
+        let advice = advise(&self.facts(&status, findings));
+        kinds.retain(|kind| leads && all_serve && advice.iter().all(|it| it.shown.kind != *kind));
+        kinds
+    }
+
+    pub(super) async fn end_dismissal(&self, kind: &str) {
+        self.note(kind, String::new()).await;
+    }
+
     pub(super) async fn note_backup(&self) {
-        self.note(BACKED_UP, self.ca_fingerprint()).await;
+        let has_keys = !self.survey.lock().lacks_key_files;
+        if has_keys {
+            self.note(BACKED_UP, self.ca_fingerprint()).await;
+        }
     }
 
     /// Notes the version with which the holder of the token `name` begins a backup. It is empty if none was reported.

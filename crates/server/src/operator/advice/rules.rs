@@ -274,9 +274,8 @@ fn failed_jobs(facts: &Facts) -> Option<Advice> {
 }
 
 fn no_workers(facts: &Facts) -> Option<Advice> {
-    let text = "jobs are waiting in a tube that no worker watches";
-    let fix =
-        "find it with `beanpole top`. Then start its workers, or correct its name in the producers";
+    let text = "jobs are waiting in a tube from which no worker takes any";
+    let fix = "find it with `beanpole top`. Then start its workers, restart those that hang, or correct its name in the producers";
     advice(AdviceKind::NoWorkers, "", text, fix).filter(|_| facts.has_neglected_tube)
 }
 

@@ -274,6 +274,11 @@ impl Caller {
                 operator.wall_seconds().saturating_add(keys.issuer.life().as_secs()),
             );
         }
+        if let (Reply::Access(AccessReply::Members { .. }), Some(contact)) = (&reply, &self.contact)
+        {
+            let server = &operator.server;
+            server.contacts.note_poll(self.credentials.name(), contact, server.may_answer());
+        }
         Ok(operator.urge_renewal(self.credentials.name(), reply))
     }
 }
