@@ -68,9 +68,12 @@ groups:
 
       # These two cover every problem of `beanpole cluster status`. `for` outlasts the restart of a member.
       # A member cannot report its crash loop while it is down, so the window bridges those gaps.
+      # Each member that returns begins the wait for `unreachable` again, so the steps of a rolling reboot do not add up.
       - alert: BeanpoleProblem
         expr: >-
           max by (job, kind) (beanpole_problem{kind!~"settings|declaration|rotation|damaged|dns|disk-slow"}) == 1
+          unless on (job, kind) (beanpole_problem{kind="unreachable"}
+            and on (job, instance) time() - beanpole_process_start_time_seconds < 30)
           or max by (job, kind) (max_over_time(beanpole_problem{kind="crash-loop"}[45s])) == 1
         for: 90s
         labels: { severity: warning }

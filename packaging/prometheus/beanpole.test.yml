@@ -489,3 +489,18 @@ tests:
       - expr: group by (kind) (ALERTS{alertname="BeanpoleProblem",alertstate="firing"})
         eval_time: 2m
         exp_samples: [{ labels: '{kind="crash-loop"}', value: 1 }]
+
+  - name: a rolling reboot raises no alert, unless its last member stays away
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_problem{job="q",instance="a",kind="unreachable"}', values: '_x3 1x15' }
+      - { series: 'beanpole_problem{job="q",instance="b",kind="unreachable"}', values: '1x2 stale _x2 1x12' }
+      - { series: 'beanpole_process_start_time_seconds{job="q",instance="a"}', values: '_x3 45x15' }
+      - { series: 'beanpole_process_start_time_seconds{job="q",instance="b"}', values: '_x6 90x12' }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertname="BeanpoleProblem",alertstate="firing"}[3m])
+        eval_time: 3m
+        exp_samples: []
+      - expr: group by (kind) (ALERTS{alertname="BeanpoleProblem",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{ labels: '{kind="unreachable"}', value: 1 }]
