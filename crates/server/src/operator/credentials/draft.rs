@@ -80,7 +80,7 @@ impl<'a> Draft<'a> {
     pub(super) fn into_change(mut self) -> CredentialsChange {
         let (book, now) = (self.book, self.facts.now);
         if self.entries != book.entries {
-            self.entries.retain(|_, entry| !is_stale(entry, now));
+            self.entries.retain(|_, entry| !is_stale(entry, now) || awaits_renewal(book, entry));
         }
         let removed = book.entries.keys().filter(|name| !self.entries.contains_key(*name));
         let mut entries: Vec<_> = removed.map(|name| (name.clone(), None)).collect();
@@ -238,6 +238,19 @@ pub(in crate::operator) fn is_issuer(
 /// True for an invitation that is of no use to anybody any more.
 pub(in crate::operator) fn is_stale(entry: &Credential, now: u64) -> bool {
     entry.invitation().is_some_and(|it| it.expires_at + KEPT_SECONDS < now)
+}
+
+/// True for the latest invitation of a fleet that still has hosts. The advice to renew it would end with its removal.
+fn awaits_renewal(book: &CredentialBook, entry: &Credential) -> bool {
+    let Some(fleet) = entry.invitation().filter(|it| it.idle_seconds.is_some()) else {
+        return false;
+    };
+    let has_hosts =
+        |client: &str| book.entries.iter().any(|(name, it)| is_host_of(client, name, it));
+    let mut invitations = book.entries.values().filter_map(Credential::invitation);
+    let has_successor =
+        invitations.any(|it| it.client == fleet.client && it.expires_at > fleet.expires_at);
+    !has_successor && fleet.client.as_deref().is_some_and(has_hosts)
 }
 
 /// For the token of a fleet's host, the seconds since its last recorded use, and after how many it expires.

@@ -205,6 +205,19 @@ fn only_tokens_of_a_fleet_expire_and_only_without_a_later_use() {
 }
 
 #[test]
+fn the_expired_invitation_of_a_fleet_stays_while_the_fleet_has_hosts() {
+    let mut leader = Leader::at(4);
+    leader.fleet("join-1").unwrap();
+    leader.redeem("join-1", "a").unwrap();
+    leader.now += 1000 * 86_400;
+    leader.admin("ops").unwrap();
+    assert_eq!(leader.names(), "join-1 ops web-1");
+    leader.ask(AccessRequest::NoteUse { used: vec![], unused: vec!["web-1".to_owned()] }).unwrap();
+    leader.admin("other").unwrap();
+    assert_eq!(leader.names(), "ops other");
+}
+
+#[test]
 fn a_full_book_takes_members_and_a_fleet_leaves_room_for_operators() {
     let mut leader = Leader::at(4);
     leader.fleet("join-fleet").unwrap();
