@@ -18,7 +18,7 @@ fn after(past: &[(Command, &str)]) -> SessionCore {
 }
 
 #[test]
-fn a_put_fails_fast_unless_its_session_holds_a_job() {
+fn a_put_fails_fast_unless_its_session_has_received_a_job() {
     let release = Command::Release { id: 7, priority: 0, delay: 0 };
     for (past, holds) in [
         (vec![], false),
@@ -41,7 +41,13 @@ fn a_put_fails_fast_unless_its_session_holds_a_job() {
             }
             core.detach();
             core.fail_fast();
-            assert_eq!(replies(&mut core), (!holds).then_some(refusal).as_slice(), "{past:?}");
+            let has_received = past.iter().any(|(_, reply)| *reply == RESERVED.1);
+            assert_eq!(
+                replies(&mut core),
+                (!has_received).then_some(refusal).as_slice(),
+                "{past:?}"
+            );
+            assert_eq!(!core.held.is_empty(), holds, "{past:?}");
         }
     }
 }
