@@ -166,7 +166,8 @@ fn parse(command: &str) -> Result<bool, String> {
         Some(Err(error)) if error.to_string().contains("a value is required") => Ok(false),
         Some(Err(error)) => Err(error.to_string()),
         None => {
-            server::Arguments::read(words.into_iter()).map(|_| true).map_err(|it| it.to_string())
+            let line = ["beanpole".into()].into_iter().chain(words);
+            server::Arguments::read(line).map(|_| true).map_err(|it| it.to_string())
         }
     }
 }
