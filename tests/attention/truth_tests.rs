@@ -56,9 +56,11 @@ fn an_empty_list_of_failed_jobs_leads_to_those_that_a_framework_has_deleted() {
     let command = hint.split('`').find_map(|it| it.strip_prefix("beanpole ")).unwrap();
     let link = page.split('"').find(|it| it.starts_with("/finished?")).unwrap();
     let run = |line: &str| member.output(&format!("{line} {MEMBER}"));
-    for list in
-        [run(command), run("tube finished --class broken"), get(member.port + 80, link).body]
-    {
+    for list in [
+        member.output(command),
+        run("tube finished --class broken"),
+        get(member.port + 80, link).body,
+    ] {
         assert!(list.contains("BrokenJob") && !list.contains("GoodJob"), "{list}");
     }
 }

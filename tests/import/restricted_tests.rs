@@ -320,7 +320,7 @@ fn jobs_that_the_target_refuses_to_bury_arrive_once_and_are_named() {
     });
     expect(&ended, 1, "were moved, but not buried");
     assert_eq!(from.states(), "");
-    for (_, advice) in ended.stderr.lines().filter_map(|it| it.split_once(": beanpole tube ")) {
+    for advice in ended.stderr.split('`').filter_map(|it| it.strip_prefix("beanpole tube ")) {
         // At the wrong server, the ids alone would select jobs of any tube.
         let ids = advice.strip_prefix("bury 'mail.out' ").expect("it names the tube");
         to.tube(&format!("bury mail.out {ids}"));
