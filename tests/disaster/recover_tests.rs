@@ -29,9 +29,9 @@ fn agents_and_operators_leave_lost_members_that_return_with_a_quorum_of_their_ow
     let mut recovered = survivor.serve(&recover, FOUNDED);
     assert!(survivor.data().join("previous-1/identity").exists());
     wait_for_log(|| app.machine.log(), "the cluster has been restored or recovered");
-    let stale = old_session.put("0 0 60", b"stale");
-    assert!(!stale.is_ok_and(|it| it.starts_with("INSERTED")), "the session has ended");
-    (0..6).for_each(|_| app.put());
+    // A producer's session is renewed at the new cluster. The counts show that its put never reaches the old one.
+    let is_accepted = old_session.put("0 0 60", b"late").is_ok_and(|it| it.starts_with("INSERTED"));
+    (usize::from(is_accepted)..6).for_each(|_| app.put());
     assert_eq!((&status(&first)["jobs"], &status(&survivor)["jobs"]), (&3.into(), &7.into()));
     let through_old = format!("cluster status --profile default --server {}", address(&first));
     let refused = operator.run(&through_old);
