@@ -42,7 +42,10 @@ fn a_link_logs_in_once_and_changes_carry_the_operators_name() {
     let ended = console.machine.run("console");
     assert!(ended.code == Some(1) && ended.stderr.contains("revoked"), "{ended:?}");
     let ended = Machine::new().run("console");
-    assert!(ended.code == Some(5) && ended.stderr.contains("beanpole login"), "{ended:?}");
+    assert!(
+        ended.code == Some(5) && ended.stderr.contains("beanpole cluster invite --admin"),
+        "{ended:?}"
+    );
 }
 
 #[test]
