@@ -24,6 +24,8 @@ const STRUCK_LEADERS: usize = 2;
 /// The writes that are acknowledged while the disk hangs. They must be done within 300 ms, before the leader
 /// hands over.
 const ACKNOWLEDGED: u64 = 100;
+/// On a slow disk, so many direct writes reach it although their fsyncs hang. The marker must come after them.
+const OVERLAPPING_WRITES_MAX: usize = 12;
 /// A leader that continues without an election would lead within this time.
 const RESTORED_AFTER: Duration = Duration::from_millis(300);
 
@@ -99,6 +101,7 @@ fn lose_power(cluster: &mut Cluster, disk: &LoopDisk, attempt: usize) -> Result<
     cluster.hang(STRUCK)?;
     // This is more than was under way, so some of the writes came after the disk had begun to hang.
     traffic.wait_for_writes(ACKNOWLEDGED, PATIENCE).unwrap_or_else(|why| panic!("{why}"));
+    (0..OVERLAPPING_WRITES_MAX).for_each(|_| client.expect("pause-tube marked 0", "PAUSED"));
     let marker = format!("marker {attempt} of what was acknowledged by two others");
     let put = client.put("0 0 1000", marker.as_bytes()).expect("the member serves");
     let id = put.strip_prefix("INSERTED ").unwrap_or_else(|| panic!("put: {put}")).to_owned();
