@@ -68,7 +68,9 @@ fn an_archive_can_be_written_to_an_rclone_mount_without_a_cache() {
         return left_out("a slow volume, and rclone: FUSE does not work");
     }
     let ended = host.run(&format!("backup --to {}", store.path("mount/jobs.tar").display()));
-    mount.end();
+    // SIGKILL would leave the mount behind.
+    mount.signal(rustix::process::Signal::TERM).unwrap();
+    mount.wait_for_end(PATIENCE).expect("rclone unmounts and exits");
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(store.json("backup check bucket/jobs.tar")["jobs"], 1);
 }
