@@ -62,8 +62,12 @@ impl Scene {
             }
         };
         scene.until_healthy();
-        scene.command(0, &format!("cluster transfer {}", scene.id(0)));
+        scene.let_first_lead();
         scene
+    }
+
+    fn let_first_lead(&self) {
+        self.command(0, &format!("cluster transfer {}", self.id(0)));
     }
 
     pub(super) fn filled(setup: Setup) -> Self {
@@ -84,6 +88,8 @@ impl Scene {
                 assert!(ended.status.success(), "{ended:?}");
             }
         }
+        // That much writing can stall the disk, upon which a leader hands over.
+        self.let_first_lead();
     }
 
     fn spawn(&self, host: usize) -> Process {
