@@ -12,9 +12,8 @@ use bytes::Bytes;
 use crate::ids::{JobId, TubeId};
 use crate::state::{Body, ColdJobs, Job, Order, Place, Queue, Shelf, Tube};
 
-/// The most jobs that one call evicts. It runs between two entries, and takes 45 ms in a debug
-/// build.
-pub(crate) const EVICTED_JOBS_MAX: usize = 8 << 10;
+/// The most jobs that one call evicts. Clients wait meanwhile, for about 3 µs per job.
+pub(crate) const EVICTED_JOBS_MAX: usize = 4 << 10;
 
 /// The most reserved jobs and sessions that one call examines for bodies to evict.
 const RESERVED_LOOKED_AT_MAX: u32 = 16 << 10;
