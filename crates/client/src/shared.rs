@@ -95,11 +95,7 @@ impl SharedSession {
         let mut state = self.state.lock();
         if state.end.is_none() {
             state.core.end_input();
-            self.send(&mut state);
-            // Usually `close` follows before the writer's task runs, and both frames share a packet.
-            if let Some(attachment) = &state.attachment {
-                attachment.trunk.writer.notify_one();
-            }
+            self.go_on(&mut state);
         }
     }
 
