@@ -20,8 +20,11 @@ const MOVES_PER_TUBE: u32 = 4;
 
 /// The cost of a tube with [`BACKLOG_JOBS`] ready jobs, if any rule has `expire`. Its first expiry may have to read from
 /// every run file.
-const MOVES_PER_BACKLOG: u32 = 32;
+const MOVES_PER_BACKLOG: u32 = 128;
 const BACKLOG_JOBS: u64 = 1000;
+
+/// That cost before [`Level::BACKLOGS_COST_MORE`].
+const MOVES_PER_BACKLOG_BEFORE: u32 = 32;
 
 impl Queue {
     /// Whether some tubes do not have the latest rules yet.
@@ -85,10 +88,13 @@ impl Queue {
     fn tubes_within(&self, rollout: &Rollout, moves: u32) -> usize {
         let do_backlogs_count = self.level >= Level::BACKLOGS_SLOW_ROLLOUT
             && self.rule_book.iter().any(|(_, it)| it.rules.expire().is_some());
+        let backlog_moves = match self.level >= Level::BACKLOGS_COST_MORE {
+            true => MOVES_PER_BACKLOG,
+            false => MOVES_PER_BACKLOG_BEFORE,
+        };
         let pay = |left: &mut u32, (_, id)| {
             let is_backlog = do_backlogs_count && self.tube(id).count(Order::Ready) >= BACKLOG_JOBS;
-            *left =
-                left.checked_sub(if is_backlog { MOVES_PER_BACKLOG } else { MOVES_PER_TUBE })?;
+            *left = left.checked_sub(if is_backlog { backlog_moves } else { MOVES_PER_TUBE })?;
             Some(())
         };
         self.tubes_named(&rollout.pattern, rollout.reached.as_ref()).scan(moves, pay).count()

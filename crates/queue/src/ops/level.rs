@@ -115,6 +115,9 @@ impl Level {
     /// While a rule has `expire`, a change reaches fewer tubes per entry if they have backlogs.
     pub(crate) const BACKLOGS_SLOW_ROLLOUT: Self = Self(4);
 
+    /// Such a change reaches 8 tubes with backlogs per entry, instead of 32.
+    pub(crate) const BACKLOGS_COST_MORE: Self = Self(6);
+
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
     /// before it would raise its level, and would get no failure record.
     pub(crate) fn is_kept_by_recovery(self) -> bool {

@@ -32,6 +32,9 @@ fn rules_reach_many_tubes_in_slices_also_across_restarts_and_repeats() {
 #[test]
 fn expire_reaches_fewer_tubes_at_once_if_one_has_a_backlog() {
     for (level, jobs, rules, count) in [
+        (6, 1000, "max_reserved=1 expire=1h", 225),
+        (6, 999, "max_reserved=1 expire=1h", 256),
+        (5, 1000, "max_reserved=1 expire=1h", 249),
         (4, 1000, "max_reserved=1 expire=1h", 249),
         (4, 999, "max_reserved=1 expire=1h", 256),
         (4, 1000, "max_reserved=1", 256),
