@@ -94,8 +94,11 @@ fn guessed_tokens_open_no_session() {
 
 #[test]
 fn sessions_that_are_opened_and_abandoned_again_and_again_end_with_their_leases() {
-    let _alone = alone();
+    // A member that is overloaded within 10 s of its start extends all leases, because clients may be waiting to reconnect.
+    const AFTER_START: Duration = Duration::from_secs(12);
     let mut scene = Scene::new();
+    std::thread::sleep(AFTER_START);
+    let _alone = alone();
     for round in 0..30 {
         let mut trunk = scene.trunk();
         for channel in 1..=200 {
