@@ -358,10 +358,10 @@ impl ServerContext {
         }
     }
 
-    /// Sends the ops that end a session.
-    pub(crate) fn end_session(&self, ops: impl IntoIterator<Item = Op>) {
-        if !planted::is(Bug::CloseForgotten) {
-            ops.into_iter().for_each(|op| self.submit(op));
+    /// Sends the op that ends a session, if it needs one.
+    pub(crate) fn end_session(&self, op: Option<Op>) {
+        if let Some(op) = op.filter(|_| !planted::is(Bug::CloseForgotten)) {
+            self.submit(op);
         }
     }
 

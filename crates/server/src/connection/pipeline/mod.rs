@@ -405,9 +405,9 @@ impl Pipeline {
         self.half_closed
     }
 
-    /// Returns the ops that end the session right after the last command, before the replies are sent. Returns none if
+    /// Returns the op that ends the session right after the last command, before the replies are sent. Returns none if
     /// a read, a reserve or an op that may have to be resubmitted still needs the session.
-    pub(super) fn end_early(&mut self, end: Action) -> Vec<Op> {
+    pub(super) fn end_early(&mut self, end: Action) -> Option<Op> {
         let Counts { reads, sent, deferred, blockers, .. } = self.counts;
         let may_return = if self.flow == Flow::Free { 0 } else { sent };
         let is_last = |pending: &Pending| match pending {
@@ -424,9 +424,9 @@ impl Pipeline {
             || reads + deferred + may_return > 0
             || blockers > usize::from(ends_in_wait)
         {
-            return Vec::new();
+            return None;
         }
-        self.end(end).into_iter().collect()
+        self.end(end)
     }
 
     /// Returns the op that ends the session by `end`, unless there is no session or it has already ended.

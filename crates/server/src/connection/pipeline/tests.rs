@@ -24,10 +24,6 @@ fn memory_is_counted_during_a_burst_and_freed_after_it() {
     assert!(pipeline.pending.capacity() <= PENDING_KEPT_MAX);
 }
 
-fn closes(ops: &[Op]) -> Vec<&Action> {
-    ops.iter().map(|op| &op.action).collect()
-}
-
 fn take(pipeline: &mut Pipeline, command: Command) -> Option<Op> {
     pipeline.op(command.name(), command.try_into().expect("it is a change"), None, false)
 }
@@ -35,26 +31,23 @@ fn take(pipeline: &mut Pipeline, command: Command) -> Option<Op> {
 #[test]
 fn the_session_ends_once_and_after_the_ops_under_way() {
     let mut pipeline = Pipeline::new(ConnectionNumber(1));
-    assert_eq!(pipeline.end_early(Action::Close), [], "there is no session yet");
+    assert_eq!(pipeline.end_early(Action::Close), None, "there is no session yet");
     take(&mut pipeline, Command::Delete(1)).expect("it goes at once");
-    assert_eq!(closes(&pipeline.end_early(Action::Close)), [&Action::Close]);
-    assert_eq!(
-        (pipeline.end_early(Action::Close), pipeline.end(Action::Close)),
-        (Vec::new(), None)
-    );
+    assert_eq!(pipeline.end_early(Action::Close).map(|op| op.action), Some(Action::Close));
+    assert_eq!((pipeline.end_early(Action::Close), pipeline.end(Action::Close)), (None, None));
 }
 
 #[test]
 fn a_reserve_ends_with_its_connection_if_it_is_the_last_command() {
     let mut pipeline = Pipeline::new(ConnectionNumber(1));
     take(&mut pipeline, Command::Reserve).expect("it goes at once");
-    assert_eq!(pipeline.end_early(Action::Close), [], "after `quit` it may wait");
+    assert_eq!(pipeline.end_early(Action::Close), None, "after `quit` it may wait");
     assert_eq!(
         pipeline.half_close().map(|op| op.action),
         Some(Action::StopWaiting),
         "it may begin to wait"
     );
-    assert_eq!(closes(&pipeline.end_early(Action::Close)), [&Action::Close]);
+    assert_eq!(pipeline.end_early(Action::Close).map(|op| op.action), Some(Action::Close));
     let local = LocalCounters::new();
     assert_eq!(pipeline.outcome(Outcome::Waiting, &local), [], "what ends it was sent");
     assert_eq!(pipeline.outcome(Reply::TimedOut.into(), &local), []);
@@ -67,11 +60,11 @@ fn the_session_does_not_end_before_ops_that_may_be_sent_again() {
     take(&mut pipeline, Command::Reserve).expect("it goes at once");
     take(&mut pipeline, Command::Delete(1)).expect("it goes at once");
     pipeline.half_close();
-    assert_eq!(pipeline.end_early(Action::Close), []);
+    assert_eq!(pipeline.end_early(Action::Close), None);
     let mut pipeline = Pipeline::new(ConnectionNumber(2));
     take(&mut pipeline, Command::Kick(5000)).expect("it goes at once");
     pipeline.half_close();
-    assert_eq!(pipeline.end_early(Action::Close), []);
+    assert_eq!(pipeline.end_early(Action::Close), None);
     assert_eq!(pipeline.end(Action::Close).map(|op| op.action), Some(Action::Close), "it is gone");
 }
 
@@ -140,5 +133,5 @@ fn a_poll_that_finds_nothing_locally_is_no_op() {
     assert_eq!(pipeline.ask_reads(), Some((ReadId(1), beanpole_raft::Scope::NOTHING)));
     assert_eq!(pipeline.ask_reads(), None, "it was asked");
     assert_eq!(take(&mut pipeline, Command::Delete(1)), None, "it comes after the poll");
-    assert_eq!(pipeline.end_early(Action::Close), [], "the session is still needed");
+    assert_eq!(pipeline.end_early(Action::Close), None, "the session is still needed");
 }
