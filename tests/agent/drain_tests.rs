@@ -216,6 +216,7 @@ fn a_drain_does_not_wait_for_jobs_that_were_left_for_a_retry() {
     host.signal(Signal::TERM);
     assert!(host.agent.wait_for_end(Duration::from_secs(15)).is_some(), "it waits for no work");
     cluster.client(0).expect_prefix("reserve", "RESERVED 1 ");
+    host.wait_for_log("not waiting for a worker that only asks for more jobs");
 }
 
 #[test]

@@ -245,6 +245,12 @@ impl Connection<'_> {
             match self.account.holdings.follow_wait(now) {
                 Step::Prompt => self.replies.prompt(),
                 Step::DecideAgainIn(time) => undecided_for = Some(time),
+                Step::GiveUp => tracing::warn!(
+                    target: "beanpole",
+                    peer = %self.arrival.peer,
+                    jobs = self.logged_jobs(),
+                    "not waiting for a worker that only asks for more jobs. If it is still running these, they can run twice"
+                ),
                 Step::Withhold => {}
             }
         }
@@ -279,14 +285,17 @@ impl Connection<'_> {
                 self.replies.cancelled_at = Some(since_boot());
                 self.session.end_input();
             }
-            let held = self.session.held_jobs();
-            if !held.is_empty() {
-                let jobs =
-                    Vec::from_iter(held.iter().take(LOGGED_JOBS_MAX).map(u64::to_string)).join(",");
+            if self.session.holds_jobs() {
+                let jobs = self.logged_jobs();
                 tracing::info!(target: "beanpole", peer = %self.arrival.peer, jobs, "waiting for a worker");
             }
         }
         phase
+    }
+
+    fn logged_jobs(&self) -> String {
+        let held = self.session.held_jobs();
+        Vec::from_iter(held.iter().take(LOGGED_JOBS_MAX).map(u64::to_string)).join(",")
     }
 
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those

@@ -46,6 +46,8 @@ enum Activity {
 pub(super) enum Step {
     Prompt,
     DecideAgainIn(Duration),
+    /// Like `Withhold`, at the moment at which the drain stops waiting for its jobs.
+    GiveUp,
     Withhold,
 }
 
@@ -109,7 +111,11 @@ impl Holdings {
             Activity::PromptedAt(at) if now < at + GIVE_UP_AFTER => {
                 Step::DecideAgainIn((at + GIVE_UP_AFTER).saturating_sub(now))
             }
-            Activity::PromptedAt(_) | Activity::GivenUp | Activity::GivenUpUntil(_) => {
+            Activity::PromptedAt(_) => {
+                self.activity = Activity::GivenUp;
+                Step::GiveUp
+            }
+            Activity::GivenUp | Activity::GivenUpUntil(_) => {
                 self.activity = Activity::GivenUp;
                 Step::Withhold
             }
