@@ -11,38 +11,58 @@ use super::scene::{Scene, put, source};
 use super::trap::Trap;
 use crate::support::{Client, PATIENCE, Target, wait_for_log, wait_until};
 
-/// An address that leads to `server`, and reports the id of its process as its host name, like a container that is recreated.
-fn in_container(server: SocketAddr) -> SocketAddr {
+/// Returns the reply to a command, for which it may ask the server.
+type Answer = fn(&mut Client, &str) -> Option<String>;
+
+/// An address that leads to `server` through `answer`.
+fn proxy(server: SocketAddr, answer: Answer) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("the address is free");
     let address = listener.local_addr().expect("it is bound");
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || rename_host(&stream, server));
+            thread::spawn(move || relay(&stream, server, answer));
         }
     });
     address
 }
 
-fn rename_host(mut stream: &TcpStream, server: SocketAddr) -> Option<()> {
+fn relay(mut stream: &TcpStream, server: SocketAddr, answer: Answer) -> Option<()> {
     let mut server = Client::to(server).ok()?;
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
-        server.send(format!("{line}\r\n").as_bytes()).ok()?;
-        let mut reply = String::from_utf8(server.reply(PATIENCE)?).ok()?;
-        if line == "stats" {
-            let yaml = reply.split("\r\n").nth(1)?;
-            let yaml = yaml.replace("\nhostname:", "\nnode:").replace("\npid:", "\nhostname:");
-            reply = format!("OK {}\r\n{yaml}\r\n", yaml.len());
-        }
-        stream.write_all(reply.as_bytes()).ok()?;
+        stream.write_all(answer(&mut server, &line)?.as_bytes()).ok()?;
     }
     None
+}
+
+fn forward(server: &mut Client, line: &str) -> Option<String> {
+    server.send(format!("{line}\r\n").as_bytes()).ok()?;
+    String::from_utf8(server.reply(PATIENCE)?).ok()
+}
+
+/// Reports the id of the server's process as its host name, like a container that is recreated.
+fn in_container(server: &mut Client, line: &str) -> Option<String> {
+    let reply = forward(server, line)?;
+    if line != "stats" {
+        return Some(reply);
+    }
+    let yaml = reply.split("\r\n").nth(1)?;
+    let yaml = yaml.replace("\nhostname:", "\nnode:").replace("\npid:", "\nhostname:");
+    Some(format!("OK {}\r\n{yaml}\r\n", yaml.len()))
+}
+
+/// Answers as a member does if the client lacks the permission `manage`.
+fn without_pauses(server: &mut Client, line: &str) -> Option<String> {
+    match line.starts_with("pause-tube ") {
+        true => Some("UNKNOWN_COMMAND\r\n".to_owned()),
+        false => forward(server, line),
+    }
 }
 
 #[test]
 fn a_move_finishes_its_batch_when_the_source_returns_with_another_host_name() {
     let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
     let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
-    let line = format!("move --from {}", scene.trap.before_port(in_container(address)));
+    let line = format!("move --from {}", scene.trap.before_port(proxy(address, in_container)));
     for point in [1, 0] {
         put(&mut server.connect(), "a", (1, 0), 0);
         let mut process = scene.start(&line, &["delete "], point);
@@ -152,6 +172,17 @@ fn a_move_says_that_it_cannot_keep_a_batch_paused_and_pauses_it_when_the_source_
     wait_until("the tube is paused", PATIENCE, || {
         server.connect().ask("stats-tube default").unwrap().contains("\npause: 5\n")
     });
+}
+
+#[test]
+fn a_move_says_at_once_that_it_may_not_pause_a_batch_in_doubt() {
+    let scene = Scene::new(1);
+    let (mut server, address) = source(Target::Beanpole, None).unwrap();
+    put(&mut server.connect(), "a", (1, 0), 0);
+    let line = format!("move --from {}", scene.trap.before_port(proxy(address, without_pauses)));
+    let mut process = scene.start(&line, &["delete "], 0);
+    wait_for_log(|| scene.host.log(), "cannot keep these tubes paused at the source: default.");
+    assert_eq!(process.ended(), None);
 }
 
 #[test]

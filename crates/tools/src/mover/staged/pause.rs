@@ -95,18 +95,22 @@ impl Keeper {
 
     /// Warns once when the pauses are about to end, because only the operator can keep the workers away then.
     fn run(ports: &ClientPorts, tubes: &BTreeSet<TubeName>, dropped: &mpsc::Receiver<()>) {
-        let prolong = || {
+        let prolong = || -> Result<bool, MoveError> {
             let mut server = Server::connect_within(ports, PROLONG_INTERVAL)?;
-            tubes.iter().try_for_each(|tube| Pause::new(tube).renew(&mut server).map(drop))
+            tubes.iter().try_fold(true, |are_paused, tube| {
+                let mut pause = Pause::new(tube);
+                pause.renew(&mut server)?;
+                Ok(are_paused && !pause.is_forbidden)
+            })
         };
         let (mut renewals, mut interval, mut has_warned) = (0, PROLONG_INTERVAL, false);
         while renewals < RENEWALS_MAX
             && dropped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout)
         {
-            let is_renewed = prolong().is_ok();
-            renewals += u32::from(is_renewed);
-            interval = if is_renewed { PROLONG_INTERVAL } else { PROLONG_RETRY };
-            let is_exposed = !is_renewed || renewals == RENEWALS_MAX;
+            let are_paused = prolong().ok();
+            renewals += u32::from(are_paused.is_some());
+            interval = if are_paused.is_some() { PROLONG_INTERVAL } else { PROLONG_RETRY };
+            let is_exposed = are_paused != Some(true) || renewals == RENEWALS_MAX;
             if is_exposed && !std::mem::replace(&mut has_warned, true) {
                 warn(&format!(
                     "a batch may be on both servers, and the move cannot keep these tubes paused at the source: {}. Stop \
