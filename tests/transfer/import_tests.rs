@@ -112,6 +112,27 @@ fn a_queue_knows_its_own_import_and_takes_no_other_for_it() {
     }
 }
 
+#[test]
+fn a_move_does_not_bring_the_jobs_of_a_binlog_that_became_its_data_directory() {
+    let (dir, host) = (tempfile::tempdir().unwrap(), Machine::new());
+    let Some((mut old, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    put(&mut old.connect(), "a", (1, 0), 0);
+    old.kill();
+    host.output(&format!("import --from {} -b data", dir.path().display()));
+    let _server = host.serve(&format!("-l 127.0.0.1 -p {} -b data", host.port), "ready, listening");
+    old.restart();
+    let mut client = old.connect();
+    let line = format!("move --from {address} -b data");
+    let ended = host.run(&line);
+    assert!(
+        ended.code == Some(1) && ended.stderr.contains("a binlog that was imported"),
+        "{ended:?}"
+    );
+    client.expect("delete 1", "DELETED");
+    put(&mut client, "b", (1, 0), 0);
+    assert!(host.output(&line).contains("Moved: 1."));
+}
+
 /// Runs an import by puts that fails after the first of two jobs. Returns the command without its address, and its output.
 fn fail_halfway(scene: &Scene, binlog: &std::path::Path) -> Option<(String, String)> {
     let (mut server, _) = source(Target::Beanstalkd, Some(binlog))?;

@@ -62,7 +62,7 @@ pub use read::tables::table_bytes_max;
 pub use read::walk::{JobWalk, Take, WalkError};
 pub use rebuild::backup::Backup;
 pub use rebuild::founding::{
-    FoundingJob, FoundingNumbers, FoundingPlace, founding_records, import_records,
+    FoundingJob, FoundingNumbers, FoundingPlace, founding_records, import_records, transfer_record,
 };
 pub use rebuild::remains::{Doubts, Remains};
 pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};

@@ -1,8 +1,9 @@
 //! `beanpole import`: makes a data directory with the jobs of a beanstalkd that is stopped, or puts them into a
 //! queue that runs.
 //!
-//! The log is read three times: `beanpole-binlog` finds out which jobs are left, `summary` counts them, because
-//! the first record of a checkpoint has the numbers, and `jobs` turns them into the records of a queue.
+//! The log is read four times: `beanpole-binlog` finds out which jobs are left, `summary` counts them, because
+//! the first record of a checkpoint has the numbers, some are marked for `move` to recognize, and `jobs` turns them into
+//! the records of a queue.
 //! A running queue gets them `staged`, or else as puts (`server`), of which a `journal` keeps count.
 //! `skipped` keeps what is damaged.
 
@@ -37,7 +38,8 @@ use self::progress::Progress;
 use self::summary::Summary;
 use crate::plain::ClientPorts;
 use crate::transfer::{
-    Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, warn,
+    Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, imported,
+    warn,
 };
 
 /// It is printed before the first job is sent, because it also applies to an import that is interrupted.
@@ -236,5 +238,6 @@ fn write_store(
     head.extend(
         import_records(summary.transfer_name(), summary.sample(), survey.jobs(), now).map(Ok),
     );
+    head.push(Ok(imported::founding_record(staged::marks(log, survey, summary)?, now)));
     found(target, clock, codec::bytes(&anchor).into(), head.into_iter().chain(records))
 }

@@ -116,7 +116,11 @@ fn require_no_move(
 }
 
 /// Marks a sample of all jobs, and one job of each tube and state, because workers may leave only a few buried or delayed ones.
-fn marks(log: &Log, survey: &Survey, summary: &Summary) -> Result<Vec<Mark>, ImportError> {
+pub(super) fn marks(
+    log: &Log,
+    survey: &Survey,
+    summary: &Summary,
+) -> Result<Vec<Mark>, ImportError> {
     let sampled = BTreeSet::from_iter(summary.sampled_ids().take(MARKS_MAX / 2));
     let (mut marks, mut lines) = (Vec::new(), BTreeSet::new());
     for job in log.jobs(survey, true) {

@@ -5,6 +5,7 @@
 use super::error::TransferError;
 use super::target::{Target, Transfer};
 use beanpole_protocol::admin::STAGING_RANGES_MAX;
+use beanpole_queue::{LogicalTime, Record, transfer_record};
 
 /// The most marks of one import. Those of the last eight imports fit into the transfer.
 pub(crate) const MARKS_MAX: usize = STAGING_RANGES_MAX / 8;
@@ -27,6 +28,11 @@ pub(crate) fn record(target: &Target<'_>, marks: &[Mark]) -> Result<(), Transfer
         let all = marks.iter().chain(older).copied().take(STAGING_RANGES_MAX).collect();
         transfer.replace_progress(all)
     })
+}
+
+/// The record with which a new queue remembers the marks of its import.
+pub(crate) fn founding_record(marks: Vec<Mark>, now: LogicalTime) -> Record {
+    transfer_record(NAME.to_owned(), SAMPLE.to_vec(), marks, now)
 }
 
 /// The marks of the last imports.
