@@ -62,6 +62,47 @@ fn a_member_that_cannot_start_waits_for_one_that_can_help() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn two_members_recover_from_a_power_failure_although_only_the_damaged_one_has_checkpoints() {
+    // After one backup, the damaged member still has its whole log.
+    for (backups, remedy) in [(1, "this member's own log"), (2, "a copy from another member")] {
+        let mut scene = Scene::empty(Setup::Created);
+        put_jobs(&mut scene.client(0), scene.jobs);
+        (0..backups).for_each(|_| scene.back_up(&[0]));
+        (0..3).for_each(|host| scene.kill(host));
+        fs::remove_file(scene.flip(0)).unwrap();
+        (0..2).for_each(|host| scene.start(host));
+        assert!(scene.client(0).put("0 0 60", b"job").unwrap().starts_with("INSERTED"));
+        assert!(scene.hosts[0].log().contains(remedy), "{}", scene.hosts[0].log());
+        scene.start(2);
+        scene.expect_whole();
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
+    let mut scene = Scene::filled(Setup::Created);
+    let peek = format!("peek {}", scene.cold_job());
+    for host in [0, 1] {
+        scene.stop(host);
+        let path = scene.hosts[host].data().join("config.toml");
+        let reserve = format!("disk_free_min = {}\n", 1_u64 << 50);
+        fs::write(&path, reserve + &fs::read_to_string(&path).unwrap()).unwrap();
+        scene.flip(host);
+        scene.start(host);
+    }
+    // A member whose process has ended twice at one job would rather wait for space than start again.
+    for host in [0, 0, 1, 1] {
+        assert!(scene.client(host).ask(&peek).is_err());
+    }
+    // Only deletes can free that space.
+    wait_until("the cluster has a quorum", PATIENCE, || {
+        scene.client(1).ask("delete 1").is_ok_and(|it| it == "DELETED")
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
     let mut scene = Scene::filled(Setup::Created);
     let peek = format!("peek {}", scene.cold_job());

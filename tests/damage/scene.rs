@@ -80,16 +80,19 @@ impl Scene {
     pub(super) fn fill(&self, hosts: &[usize]) {
         put_jobs(&mut self.client(0), self.jobs);
         // A backup writes a checkpoint, and the second one removes the log before the first.
-        for _ in 0..2 {
-            self.client(0).expect("pause-tube default 0", "PAUSED");
-            for host in hosts {
-                let mut backup = self.hosts[*host].command(&format!("backup --to - {MEMBER}"));
-                let ended = backup.stdout(std::process::Stdio::null()).output().expect("it runs");
-                assert!(ended.status.success(), "{ended:?}");
-            }
-        }
+        (0..2).for_each(|_| self.back_up(hosts));
         // That much writing can stall the disk, upon which a leader hands over.
         self.let_first_lead();
+    }
+
+    /// Has each of these hosts write a new checkpoint.
+    pub(super) fn back_up(&self, hosts: &[usize]) {
+        self.client(0).expect("pause-tube default 0", "PAUSED");
+        for host in hosts {
+            let mut backup = self.hosts[*host].command(&format!("backup --to - {MEMBER}"));
+            let ended = backup.stdout(std::process::Stdio::null()).output().expect("it runs");
+            assert!(ended.status.success(), "{ended:?}");
+        }
     }
 
     fn spawn(&self, host: usize) -> Process {
@@ -121,6 +124,10 @@ impl Scene {
     pub(super) fn stop(&mut self, host: usize) {
         self.running[host].signal(Signal::TERM).expect("it runs");
         assert_eq!(self.exit_status(host), Some(0));
+    }
+
+    pub(super) fn kill(&mut self, host: usize) {
+        self.running[host].kill();
     }
 
     /// Restarts a member so that its daily verification is due.

@@ -17,6 +17,7 @@ use super::types::{
 use beanpole_datadir::codec;
 use beanpole_datadir::snapshot::{Received, SnapshotSource};
 use beanpole_datadir::{State, WaitBudget};
+use beanpole_storage::wal::EntryId;
 
 /// Replies are sent between two entries once their bodies have so many bytes.
 const REPLIED_BYTES_MAX: u64 = 1 << 20;
@@ -31,6 +32,8 @@ const SLICE_OPS: u64 = 2048;
 pub(super) struct StateMachine {
     pub(super) replica: Arc<Replica>,
     budget: WaitBudget,
+    /// The last entry of a [`Self::replay`], until openraft knows that it is committed.
+    replayed: Option<u64>,
 }
 
 /// What was applied since other tasks last ran, or since replies were last sent.
@@ -43,7 +46,26 @@ struct Slice {
 
 impl StateMachine {
     pub(super) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, budget: WaitBudget::default() }
+        Self { replica, budget: WaitBudget::default(), replayed: None }
+    }
+
+    /// Applies the log up to an entry that another member knows to be committed, if the log has that entry. All entries
+    /// before it are then committed too. openraft would learn that only from a leader.
+    pub(super) async fn replay(&mut self, committed: EntryId) -> io::Result<()> {
+        let (first, last) = (self.first_unapplied(), committed.index);
+        let own = pin!(self.replica.log.entries(last..=last)).try_next().await?;
+        let has_entry = own.is_some_and(|entry| encoding::entry_id(&entry.log_id) == committed);
+        if has_entry && first <= last {
+            self.replayed = Some(last);
+            let logged = pin!(self.replica.log.entries(first..=last));
+            self.apply_up_to(last, logged, &mut Slice::default()).await?;
+            self.replica.applied_all();
+        }
+        Ok(())
+    }
+
+    fn first_unapplied(&self) -> u64 {
+        self.replica.with_state(|state| state.applied.map_or(0, |it| it.index + 1))
     }
 
     async fn apply_up_to(
@@ -93,17 +115,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
         let given: Vec<_> = given.try_collect().await?;
-        let first = self.replica.with_state(|state| state.applied.map_or(0, |it| it.index + 1));
+        let first = self.first_unapplied();
         let end = given.last().map_or(first, |(entry, _)| entry.log_id.index + 1);
         let mut logged = pin!(self.replica.log.entries(first..end));
         let has_placeholders = given.iter().any(|(entry, _)| placeholders::is_one(entry));
         let mut slice = Slice::default();
         for (entry, responder) in given {
-            if has_placeholders {
-                self.apply_up_to(entry.log_id.index, logged.as_mut(), &mut slice).await?;
-            } else {
-                self.apply_one(&entry, &mut slice).await;
+            let (index, was_replayed) = (entry.log_id.index, entry.log_id.index < first);
+            match (was_replayed, has_placeholders) {
+                (true, _) => {}
+                (false, true) => self.apply_up_to(index, logged.as_mut(), &mut slice).await?,
+                (false, false) => self.apply_one(&entry, &mut slice).await,
             }
+            self.replayed.take_if(|last| *last <= index);
             if let Some(responder) = responder {
                 responder.send(());
             }
@@ -113,7 +137,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<ReadySnapshot> {
-        self.replica.with_state(ReadySnapshot::of)
+        // openraft requires that a snapshot is not ahead of its commit index.
+        self.replica.with_state(ReadySnapshot::of).filter(|_| self.replayed.is_none())
     }
 
     async fn get_snapshot_builder(&mut self) -> ReadySnapshot {

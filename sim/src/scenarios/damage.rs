@@ -17,7 +17,7 @@ type Jobs = RefCell<Vec<(u64, String)>>;
 
 pub(super) async fn damaged_members_repair_themselves_through_crashes() -> Result<()> {
     let (size, jobs) = (pick(&[3, 3, 5]), Jobs::default());
-    let cluster = backlog(size, &jobs).await?;
+    let cluster = backlog(size, size, &jobs).await?;
     let mut members = cluster.members();
     shuffle(&mut members);
     let damaged = &members[..within(2..size as u64) as usize];
@@ -37,7 +37,7 @@ pub(super) async fn damaged_members_repair_themselves_through_crashes() -> Resul
 
 pub(super) async fn two_damaged_members_restart_one_at_a_time() -> Result<()> {
     let jobs = Jobs::default();
-    let cluster = backlog(3, &jobs).await?;
+    let cluster = backlog(3, 3, &jobs).await?;
     let damaged = cluster.others(pick(&cluster.members()));
     for member in &damaged {
         let disk = cluster.hosts[*member].machine.disk();
@@ -67,15 +67,43 @@ pub(super) async fn two_damaged_members_restart_one_at_a_time() -> Result<()> {
     expect_jobs(&cluster, &jobs).await
 }
 
-/// A cluster whose first jobs are in run files, and no longer in any log.
-async fn backlog(size: usize, jobs: &Jobs) -> Result<std::rc::Rc<Cluster>> {
+pub(super) async fn a_member_without_a_leader_lends_a_copy_after_a_power_failure() -> Result<()> {
+    let jobs = Jobs::default();
+    let cluster = backlog(3, 1, &jobs).await?;
+    for _ in 0..within(0..20) {
+        put(&cluster, &jobs).await?;
+    }
+    // The donor may be the last leader, and its log may end with entries that are not committed.
+    let (leader, donor) = (pick(&cluster.members()), pick(&[1, 2]));
+    let to = Some(cluster.id(leader).await?);
+    cluster.order(0, Request::Transfer { to }).await?;
+    tokio::select! {
+        biased;
+        () = sleep(within(500..1500)) => {}
+        () = keep_putting(&cluster, &jobs) => {}
+    }
+    cluster.members().into_iter().for_each(|member| cluster.end(member, Ending::PowerLoss));
+    let disk = cluster.hosts[0].machine.disk();
+    files(&disk, "checkpoints").iter().for_each(|it| flip(&disk, it));
+    cluster.spawn(0);
+    cluster.spawn(donor);
+    cluster.until_serving(0).await?;
+    ensure!(observer::counts().contains_key("repair installed"), "it has needed no copy");
+    put(&cluster, &jobs).await?;
+    cluster.members().into_iter().for_each(|member| cluster.spawn(member));
+    until_intact(&cluster).await?;
+    expect_jobs(&cluster, &jobs).await
+}
+
+/// A cluster whose first jobs are in run files, and no longer in the logs of the first `purging` members.
+async fn backlog(size: usize, purging: usize, jobs: &Jobs) -> Result<std::rc::Rc<Cluster>> {
     let setup = Setup { hot_bytes_max: Some(128 << 10), repairs: true, ..Setup::of(size) };
     let cluster = Cluster::start(setup, size).await?;
     for count in [100, 1] {
         for _ in 0..count {
             put(&cluster, jobs).await?;
         }
-        for member in cluster.members() {
+        for member in 0..purging {
             ensure!(checkpoint(&cluster, member).await, "member {member} has no checkpoint");
         }
     }

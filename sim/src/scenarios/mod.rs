@@ -58,6 +58,7 @@ pub fn all() -> Vec<Scenario> {
             members_60_ms_apart_keep_their_leader;
         damage:
             damaged_members_repair_themselves_through_crashes,
+            a_member_without_a_leader_lends_a_copy_after_a_power_failure,
             two_damaged_members_restart_one_at_a_time;
         deaths:
             reservations_of_a_dead_member_come_back_once_after_two_seconds,

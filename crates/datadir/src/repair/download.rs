@@ -13,6 +13,7 @@ use crate::snapshot_source::{LogGuard, SnapshotSource};
 use beanpole_queue::Level;
 use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::identity::DataDirectory;
+use beanpole_storage::wal::EntryId;
 use beanpole_system::draft::DraftFile;
 use beanpole_system::offload;
 
@@ -75,6 +76,7 @@ pub struct Download {
     pub(super) directory: Arc<Mutex<DataDirectory>>,
     pub(super) index_min: u64,
     pub(super) log_end: Option<u64>,
+    pub(super) purged: Option<EntryId>,
     /// The disk space that the copy must leave free, bytes.
     pub(super) kept_bytes: u64,
     /// Keeps a running member from purging its log beyond `index_min`.
@@ -101,6 +103,11 @@ impl Download {
     /// The last log index of a member that has not started. A newer checkpoint would hide that it was rolled back.
     pub fn log_end(&self) -> Option<u64> {
         self.log_end
+    }
+
+    /// The last entry that a member which has not started has purged from its log. Only committed entries are purged.
+    pub fn purged(&self) -> Option<EntryId> {
+        self.purged
     }
 
     /// Downloads and verifies all files of `offer`. When this returns, the copy is durable, and the next start installs it.

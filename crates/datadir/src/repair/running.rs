@@ -34,6 +34,7 @@ impl Store {
             directory: Arc::clone(&context.directory),
             index_min: source.as_ref().map_or(0, |it| it.info().head.applied_index),
             log_end: None,
+            purged: None,
             kept_bytes: self.gauges.free_and_kept_bytes().1,
             _log: source.map(|it| it.keep_log()),
         })

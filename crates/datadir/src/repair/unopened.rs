@@ -1,6 +1,5 @@
 //! Repairs a data directory before it is opened. All methods block.
 
-use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use beanpole_storage::background::{Background, BackgroundOptions};
 use beanpole_storage::checkpoint::CheckpointReader;
 use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::identity::{self, DataDirectory};
-use beanpole_storage::wal::{self, Wal, WalOptions};
+use beanpole_storage::wal::{self, EntryId, Wal, WalOptions};
 use beanpole_storage::{Now, Owner};
 use beanpole_system::chain::Chain;
 use beanpole_system::simulated::reached;
@@ -33,6 +32,17 @@ pub struct Unopened {
     damage: Arc<Damage>,
     directory: Arc<Mutex<DataDirectory>>,
     free_min: u64,
+}
+
+/// What a verified log asks of a checkpoint.
+struct CheckedLog {
+    /// The index that a checkpoint must reach, so that the log continues it.
+    index_min: u64,
+    /// The last index that this member has.
+    end: u64,
+    purged: Option<EntryId>,
+    /// It has every entry that this member has ever applied, so it needs no checkpoint.
+    is_whole: bool,
 }
 
 impl Unopened {
@@ -121,18 +131,37 @@ impl Unopened {
         Ok(!is_over)
     }
 
+    /// Removes the checkpoints if the log still has all of their entries, so that the start rebuilds the queue and its run
+    /// files from the log. Returns false, and changes nothing, if that needs a copy.
+    ///
+    /// # Errors
+    ///
+    /// The log is damaged, or an error of the disk.
+    pub fn fall_back_on_log(&self) -> Result<bool, OpenError> {
+        if !self.check_log()?.is_whole {
+            return Ok(false);
+        }
+        let files = &self.damage.files;
+        self.set_aside()?;
+        files.clear(&files.dir.join("checkpoints"), |_| false)?;
+        self.damage.forget(|_| true);
+        tracing::warn!(target: "beanpole", "rebuilding the data files from this member's own log");
+        Ok(true)
+    }
+
     /// Prepares the download of a copy.
     ///
     /// # Errors
     ///
     /// The log is damaged too, so that no copy helps.
     pub fn download(&self) -> Result<Download, OpenError> {
-        let log = self.log_extent()?;
+        let log = self.check_log()?;
         Ok(Download {
             damage: Arc::clone(&self.damage),
             directory: Arc::clone(&self.directory),
-            index_min: *log.start(),
-            log_end: Some(*log.end()),
+            index_min: log.index_min,
+            log_end: Some(log.end),
+            purged: log.purged,
             kept_bytes: self.free_min,
             _log: None,
         })
@@ -147,7 +176,7 @@ impl Unopened {
     pub fn install(&self) -> Result<bool, OpenError> {
         let files = &self.damage.files;
         let Some(index) = files.complete_copy()? else { return Ok(false) };
-        if index < *self.log_extent()?.start() {
+        if index < self.check_log()?.index_min {
             files.reopen_copy()?;
             return Ok(false);
         }
@@ -249,8 +278,8 @@ impl Unopened {
         Ok(files.list("checkpoints")?.into_iter().any(lists))
     }
 
-    /// Verifies the log. Returns the indexes from its purge point to the last entry that this member has.
-    fn log_extent(&self) -> Result<RangeInclusive<u64>, OpenError> {
+    /// Reads and verifies all of the log.
+    fn check_log(&self) -> Result<CheckedLog, OpenError> {
         let (files, (options, background)) = (&self.damage.files, self.log_options()?);
         let log = wal::remains::extent(
             Arc::clone(&files.disk),
@@ -258,10 +287,14 @@ impl Unopened {
             options,
             background.handle(),
         )?;
+        let [index_min, last] = [log.purged, log.last].map(|id| id.map_or(0, |id| id.index));
+        let (end, purged) = (last.max(index_min), log.purged);
         Ok(match files.list("checkpoints")?.last() {
             // A crash came between the receipt of a snapshot and the purge.
-            Some(DataFile::Checkpoint(newest)) if newest > log.end() => *newest..=*newest,
-            _ => log,
+            Some(&DataFile::Checkpoint(newest)) if newest > end => {
+                CheckedLog { index_min: newest, end: newest, purged, is_whole: false }
+            }
+            _ => CheckedLog { index_min, end, purged, is_whole: purged.is_none() && last > 0 },
         })
     }
 

@@ -7,7 +7,6 @@
 //! sync has succeeded, so the records behind such a gap may have been acknowledged.
 
 use std::io::ErrorKind;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -66,6 +65,16 @@ pub enum Content {
     Note(Bytes),
 }
 
+/// Where an intact log begins and ends.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Extent {
+    /// The last entry that was purged.
+    pub purged: Option<EntryId>,
+    /// The last entry.
+    pub last: Option<EntryId>,
+}
+
 /// Finds what a start would refuse in the log in `dir`. Returns the last entry that was purged.
 ///
 /// # Errors
@@ -76,10 +85,10 @@ pub fn check(
     options: WalOptions,
     background: BackgroundHandle,
 ) -> Result<Option<EntryId>, StorageError> {
-    Ok(recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))?.purged)
+    Ok(extent(disk, dir, options, background)?.purged)
 }
 
-/// Like [`check`]. Returns the indexes from the last purged entry to the last entry, with 0 for none.
+/// Like [`check`], but also returns the last entry.
 ///
 /// # Errors
 /// As [`check`].
@@ -88,10 +97,9 @@ pub fn extent(
     dir: &Path,
     options: WalOptions,
     background: BackgroundHandle,
-) -> Result<RangeInclusive<u64>, StorageError> {
+) -> Result<Extent, StorageError> {
     let replay = recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))?;
-    let [purged, last] = [replay.purged, replay.last].map(|id| id.map_or(0, |id| id.index));
-    Ok(purged..=last.max(purged))
+    Ok(Extent { purged: replay.purged, last: replay.last })
 }
 
 /// The owner of the first segment in `dir` whose head can be read.

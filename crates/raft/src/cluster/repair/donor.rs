@@ -14,6 +14,7 @@ use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{DataFile, Remedy};
 use beanpole_member::lease::ticks;
 use beanpole_queue::MemberId;
+use beanpole_storage::wal::EntryId;
 use beanpole_system::chain::Chain;
 use beanpole_system::offload;
 
@@ -67,6 +68,7 @@ impl Cluster {
                 self.repair.loans.lock().remove(&member);
                 RepairAnswer::Done
             }
+            RepairRequest::Replay(committed) => self.replay_without_leader(committed).await,
         }
     }
 
@@ -103,6 +105,19 @@ impl Cluster {
             self.store.state.want_checkpoint(index_min.max(1));
         }
         RepairAnswer::NotYet
+    }
+
+    /// After its start, a member applies nothing until there is a leader, and the election may need the borrower's vote.
+    async fn replay_without_leader(&self, committed: EntryId) -> RepairAnswer {
+        if self.leadership.has_leader() {
+            return RepairAnswer::Done;
+        }
+        match self.raft.with_state_machine(move |it| Box::pin(it.replay(committed))).await {
+            Ok(Ok(())) => RepairAnswer::Done,
+            Ok(Err(error)) => RepairAnswer::Unable(format!("it cannot replay its log: {error}")),
+            // This member is stopping.
+            Err(_) => RepairAnswer::NotYet,
+        }
     }
 
     /// Workers may have finished so many jobs that a new checkpoint fits on a disk where this one does not.

@@ -89,7 +89,11 @@ impl<'a> Search<'a> {
         let mut link = RepairLink::open(self.us, member, address).await?;
         let request =
             RepairRequest::Borrow { index_min: download.index_min(), log_end: download.log_end() };
-        let RepairAnswer::Offer(offer) = link.ask(request).await? else { return Err(unexpected()) };
+        let answer = link.ask(request).await;
+        if let (Err(CopyError::NotYet), Some(purged)) = (&answer, download.purged()) {
+            link.ask(RepairRequest::Replay(purged)).await?;
+        }
+        let RepairAnswer::Offer(offer) = answer? else { return Err(unexpected()) };
         self.answers.lock().remove(&member);
         tracing::info!(target: "beanpole", "downloading the data files of member {member}");
         let result = download.run(offer, &mut link).await;

@@ -79,7 +79,7 @@ impl Starting<'_> {
             };
             let Some(directory) = Unopened::lock(options)? else { return Err(error) };
             directory.note(&error);
-            if !self.repair(&directory, REPAIR_WAIT_MAX).await? {
+            if !directory.fall_back_on_log()? && !self.repair(&directory, REPAIR_WAIT_MAX).await? {
                 return Err(error);
             }
         }
@@ -106,11 +106,9 @@ impl Starting<'_> {
 
     async fn others_can_have_quorum(&self, directory: &Unopened) -> bool {
         let (us, peers) = (self.identity(directory), directory.damage().peers());
-        let links =
-            join_all(peers.iter().map(|(member, address)| RepairLink::open(&us, *member, address)))
-                .await;
-        let (reachable, members) = (links.iter().flatten().count(), peers.len() + 1);
-        reachable > members / 2
+        let answers = join_all(peers.iter().map(|peer| has_started(&us, peer))).await;
+        let (running, members) = (answers.into_iter().filter(|it| *it).count(), peers.len() + 1);
+        running > members / 2
     }
 
     fn identity(&self, directory: &Unopened) -> LocalIdentity {
@@ -210,9 +208,6 @@ impl Starting<'_> {
     fn answer(&self, member: u64, frame: &Frame, search: &Search<'_>) -> Option<Vec<u8>> {
         match frame.kind {
             kind::REPAIR => Some(messages::bytes(&match messages::read(&frame.body).ok()? {
-                RepairRequest::Health => {
-                    RepairAnswer::Health { is_damaged: true, claims_restart: false }
-                }
                 RepairRequest::Borrow { .. } => {
                     search.note(member, CopyError::Unable(DAMAGED_TOO.to_owned()));
                     RepairAnswer::Unable(DAMAGED_TOO.to_owned())
@@ -235,4 +230,11 @@ impl Starting<'_> {
             _ => None,
         }
     }
+}
+
+/// Whether a member runs, and so votes. One that waits for a repair accepts links too, but answers `NotYet`.
+async fn has_started(us: &LocalIdentity, (member, address): &(u64, String)) -> bool {
+    let Ok(mut link) = RepairLink::open(us, *member, address).await else { return false };
+    // A release before 0.6.0 refuses the request.
+    matches!(link.ask(RepairRequest::Health).await, Ok(_) | Err(CopyError::Unable(_)))
 }

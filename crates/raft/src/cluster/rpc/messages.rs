@@ -252,6 +252,8 @@ pub(in crate::cluster) enum RepairRequest {
     Verify { file: DataFile },
     /// The download has ended.
     Return,
+    /// This entry is committed. Asks a member that has no leader to apply its log up to there, so that it can lend a checkpoint.
+    Replay(EntryId),
 }
 
 /// The answer to a [`RepairRequest`].

@@ -233,6 +233,7 @@ fn the_messages_of_a_repair_keep_their_bytes() {
         ("read", RepairRequest::Read { file: DataFile::Run(7), offset: 1, file_bytes: 2 }),
         ("verify", RepairRequest::Verify { file: DataFile::Checkpoint(900) }),
         ("return", RepairRequest::Return),
+        ("replay", RepairRequest::Replay(EntryId { term: 5, member: 3, index: 900 })),
     ];
     golden::check("crates/raft/src/golden/repair_requests.txt", &requests, bytes, |body| {
         read(body)
