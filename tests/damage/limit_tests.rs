@@ -93,11 +93,15 @@ fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
     }
     // A member whose process has ended twice at one job would rather wait for space than start again.
     for host in [0, 0, 1, 1] {
+        wait_until("it serves", PATIENCE, || scene.client(host).ask("peek 1").is_ok());
         assert!(scene.client(host).ask(&peek).is_err());
+        wait_until("it lacks space", PATIENCE, || {
+            scene.status(host)["problems"].to_string().contains("cannot write the new files")
+        });
     }
     // Only deletes can free that space.
     wait_until("the cluster has a quorum", PATIENCE, || {
-        scene.client(1).ask("delete 1").is_ok_and(|it| it == "DELETED")
+        scene.client(2).ask("delete 1").is_ok_and(|it| it == "DELETED")
     });
 }
 

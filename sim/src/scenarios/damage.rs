@@ -89,7 +89,7 @@ pub(super) async fn a_member_without_a_leader_lends_a_copy_after_a_power_failure
     cluster.spawn(donor);
     cluster.until_serving(0).await?;
     ensure!(observer::counts().contains_key("repair installed"), "it has needed no copy");
-    put(&cluster, &jobs).await?;
+    put_at(&cluster, 0, &jobs).await?;
     cluster.members().into_iter().for_each(|member| cluster.spawn(member));
     until_intact(&cluster).await?;
     expect_jobs(&cluster, &jobs).await
@@ -159,8 +159,12 @@ async fn keep_putting(cluster: &Cluster, jobs: &Jobs) {
 }
 
 async fn put(cluster: &Cluster, jobs: &Jobs) -> Result<()> {
+    put_at(cluster, pick(&cluster.members()), jobs).await
+}
+
+async fn put_at(cluster: &Cluster, member: usize, jobs: &Jobs) -> Result<()> {
     let body = format!("{:020}", within(0..u64::MAX)).repeat(100);
-    let id = cluster.client(pick(&cluster.members())).await?.put("0 0 60", &body).await?;
+    let id = cluster.client(member).await?.put("0 0 60", &body).await?;
     jobs.borrow_mut().push((id, body));
     Ok(())
 }
