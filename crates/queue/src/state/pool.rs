@@ -23,11 +23,12 @@ use crate::ops::work_scope::WorkScope;
 const ROUND: u64 = 720_720;
 
 /// Any reserved job postpones a tube's turn this long, so that a tube without one goes first whatever the weights are.
-const LOAD_MIN: u64 = 2 * ROUND;
+const LOAD_MIN: u64 = 4096 * ROUND;
 
-/// With `n` reserved jobs for its weight, a tube's turn is postponed by another `n + n * n` times this. So one hung job
-/// holds up its tube only briefly, but slow jobs cannot take worker after worker while quick ones use up the rounds.
-const LOAD_STEP: u64 = 32 * ROUND;
+/// With `n` reserved jobs for its weight, a tube's turn is postponed by another `n + n * n` times this. Each quick job
+/// uses up a round, so the postponement must exceed the number of them that arrive while one slow job ends. Otherwise the slow
+/// tube takes their worker before they are done, and their backlog grows without limit.
+const LOAD_STEP: u64 = 4096 * ROUND;
 
 /// What a checkpoint keeps of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

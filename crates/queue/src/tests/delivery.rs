@@ -289,12 +289,20 @@ fn share_applies_at_once_to_the_jobs_that_are_held() {
 }
 
 #[test]
-fn a_job_that_hangs_does_not_starve_its_tube() {
-    let mut player = play("! level 6\n! rules * pool=default\n! rules default share=workers");
+fn a_tube_with_a_slow_job_yields_to_thousands_of_quick_ones_but_does_not_starve() {
+    let mut player = play(
+        "! level 6\n! rules * pool=default\n! rules default share=workers\n! rules a pool=default weight=5",
+    );
     fill(&mut player, "a", 20);
     work(&mut player, "reserve", 1, 99);
-    fill(&mut player, "b", 230);
-    assert_eq!(work(&mut player, "reserve", 230, 1).concat().matches('a').count(), 3);
+    fill(&mut player, "b", 2);
+    let mut order = String::new();
+    for _ in 0..510 {
+        fill(&mut player, "b", 10);
+        order += &work(&mut player, "reserve", 10, 1).concat();
+    }
+    assert_eq!(order.matches('a').count(), 1);
+    assert!(order.find('a') > Some(4096), "{:?}", order.find('a'));
 }
 
 #[test]

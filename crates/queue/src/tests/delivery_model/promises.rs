@@ -214,7 +214,7 @@ impl Model {
         let load = |name: Name| self.tubes[name].load();
         // It may have been a round behind at its last turn.
         let waited_max = (self.tubes[chosen].passed_over + 2) * ROUND;
-        let cost = |load: u64| 32 * load * (ROUND + load) / ROUND;
+        let cost = |load: u64| 4096 * load * (ROUND + load) / ROUND;
         let lighter = offers.iter().find(|it| cost(load(it)) + waited_max < cost(load(chosen)));
         assert!(lighter.is_none() || settled < self.now, "{chosen} holds more than {lighter:?}");
         offers.iter().copied().filter(|it| load(it) == load(chosen)).collect()
