@@ -78,6 +78,31 @@ fn two_members_recover_from_a_power_failure_although_only_the_damaged_one_has_ch
     }
 }
 
+/// Takes effect at the member's next start.
+fn leave_no_space_for_a_copy(host: &Machine) {
+    let (path, reserve) =
+        (host.data().join("config.toml"), format!("disk_free_min = {}\n", 1_u64 << 50));
+    fs::write(&path, reserve + &fs::read_to_string(&path).expect("it is ours"))
+        .expect("it is ours");
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_that_waits_for_its_repair_keeps_no_job_reserved() {
+    let mut scene = Scene::filled(Setup::Created);
+    let mut worker = scene.client(1);
+    worker.expect_prefix("reserve", "RESERVED 1 ");
+    leave_no_space_for_a_copy(&scene.hosts[1]);
+    let file = scene.flip(1);
+    scene.kill(1);
+    fs::remove_file(file).unwrap();
+    scene.start(1);
+    wait_until("the job is ready", PATIENCE, || {
+        scene.client(0).ask("stats-job 1").is_ok_and(|it| it.contains("\nstate: ready\n"))
+    });
+    scene.until_problems(0, "cannot write the new files", 1);
+}
+
 #[test]
 #[ignore = "long: .ci/run damage"]
 fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
@@ -85,9 +110,7 @@ fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
     let peek = format!("peek {}", scene.cold_job());
     for host in [0, 1] {
         scene.stop(host);
-        let path = scene.hosts[host].data().join("config.toml");
-        let reserve = format!("disk_free_min = {}\n", 1_u64 << 50);
-        fs::write(&path, reserve + &fs::read_to_string(&path).unwrap()).unwrap();
+        leave_no_space_for_a_copy(&scene.hosts[host]);
         scene.flip(host);
         scene.start(host);
     }

@@ -48,7 +48,7 @@ pub enum CopyError {
     #[error("{0}")]
     Unable(String),
     /// The other member is still catching up, or writing a checkpoint.
-    #[error("it has no recent checkpoint yet")]
+    #[error("it lacks recent entries, or is still writing a checkpoint")]
     NotYet,
     /// The other member knows of entries that this one has acknowledged and lost.
     #[error("it says that this member was rolled back")]

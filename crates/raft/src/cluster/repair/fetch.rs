@@ -123,6 +123,11 @@ impl RepairLink {
         link.map(Caller::new).map(Self).map_err(|error| CopyError::Unreachable(error.to_string()))
     }
 
+    /// Says that this member has no clients. The caller repeats that, so a failure does not matter.
+    pub(super) async fn say_goodbye(mut self) {
+        drop(self.0.call(kind::GOODBYE, &[], ANSWER_TIMEOUT).await);
+    }
+
     /// A negative answer is an error.
     pub(super) async fn ask(&mut self, request: RepairRequest) -> Result<RepairAnswer, CopyError> {
         let limit = match request {

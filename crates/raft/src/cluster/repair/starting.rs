@@ -30,6 +30,9 @@ const OPTIONAL_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause before such a start, which may end at the same job again.
 const CRASH_LOOP_PAUSE: Duration = Duration::from_secs(1);
 
+/// How often a member that waits for its repair tells the others that it has no clients.
+const GOODBYE_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The most links of other members that are answered at once. As many more can wait.
 const LINKS_MAX: usize = 64;
 
@@ -125,6 +128,7 @@ impl Starting<'_> {
         let is_copied = tokio::select! {
             is_copied = self.fetch(directory, &search, &download, wait_max) => is_copied,
             () = self.answer_members(&us, &search) => false,
+            () = keep_saying_goodbye(&us, directory) => false,
         };
         directory.install()?;
         Ok(is_copied)
@@ -237,4 +241,18 @@ async fn has_started(us: &LocalIdentity, (member, address): &(u64, String)) -> b
     let Ok(mut link) = RepairLink::open(us, *member, address).await else { return false };
     // A release before 0.6.0 refuses the request.
     matches!(link.ask(RepairRequest::Health).await, Ok(_) | Err(CopyError::Unable(_)))
+}
+
+/// Has the leader release the jobs of the last process's clients. It would take this member for a frozen one, because its
+/// port accepts connections. Never completes.
+async fn keep_saying_goodbye(us: &LocalIdentity, directory: &Unopened) {
+    loop {
+        sleep(GOODBYE_INTERVAL).await;
+        let goodbyes = directory.damage().peers().into_iter().map(|(member, address)| async move {
+            if let Ok(link) = RepairLink::open(us, member, &address).await {
+                link.say_goodbye().await;
+            }
+        });
+        join_all(goodbyes).await;
+    }
 }
