@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::put_all;
 use crate::metrics::{get_until, member_port};
 use crate::support::{
-    Client, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, agent_before_one,
-    cluster_of, cluster_options, now, run_to_end, tube_command, wait_for_log,
+    Client, Cluster, ClusterOptions, PATIENCE, Process, Server, ServerOptions, Target,
+    agent_before_one, cluster_of, cluster_options, now, run_to_end, tube_command, wait_for_log,
 };
 
 /// The output of a `beanpole tube` command that must succeed.
@@ -117,14 +117,18 @@ fn records_survive_eviction_restart_backup_and_recovery() {
     const JOBS: usize = 600;
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let start = |name: &str| {
-        let flags = vec![tokens_flag(scratch.path()), "--memory=96M".to_owned()];
+        // A salvage searches the unused end of the last segment for records.
+        let limits = ["--memory=96M", "--segment-size-max=1M"].map(str::to_owned);
+        let flags = [vec![tokens_flag(scratch.path())], limits.to_vec()].concat();
         let data = Some(scratch.path().join(name));
         Server::start(Target::Beanpole, ServerOptions { flags, data, ..Default::default() })
     };
     let run = |line: &str| {
         let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
-        let ended = run_to_end(command.args(line.split(' ')).current_dir(scratch.path()));
-        assert_eq!(ended.as_ref().expect("it ends").code, Some(0), "{line}: {ended:?}");
+        command.args(line.split(' ')).current_dir(scratch.path()).stdout(Stdio::null());
+        // An unoptimized salvage of this log needs seconds of CPU time, and may get only a tenth of a core.
+        let ended = Process::start(&mut command).expect("it starts").wait_for_end(4 * PATIENCE);
+        assert!(ended.is_some_and(|status| status.success()), "{line}: {ended:?}");
     };
     // With the longest name, a record needs the long form of facts in a run file.
     let (mut server, origin, data) = (start("data"), "m".repeat(200), scratch.path().join("data"));
