@@ -55,6 +55,19 @@ fn a_backup_of_a_damaged_member_succeeds() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn a_backup_waits_for_a_restart_that_needs_no_download() {
+    let scene = Scene::empty(Setup::Created);
+    put_jobs(&mut scene.client(0), scene.jobs);
+    // The oldest file is verified first, so the others are still being read when the member restarts.
+    flip_bit(&files(&scene.hosts[0].data().join("runs"), "run-")[0], 100_000);
+    let ended = scene.hosts[0].command(&format!("backup --to backup {MEMBER}")).output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+    assert!(scene.hosts[0].log().contains("restarting"));
+    assert_eq!(scene.hosts[0].json("backup check backup")["jobs"], scene.jobs);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn a_streamed_backup_comes_from_the_one_intact_member() {
     let mut scene = Scene::filled(Setup::Created);
     let operator = scene.hosts[0].log_in(&format!("--admin ops {MEMBER}"));

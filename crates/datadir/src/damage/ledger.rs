@@ -133,7 +133,8 @@ impl Damage {
     /// Reads `files` from the disk, and returns whether all are intact. Cancel-safe: a repeated call continues.
     pub async fn verify(&self, files: &[DataFile]) -> bool {
         if !self.affects(files) {
-            self.suspects.check(files).await;
+            // The first damaged file can restart this member, and the caller must have its answer by then.
+            self.suspects.check(files, || self.affects(files)).await;
         }
         !self.affects(files)
     }
@@ -146,7 +147,7 @@ impl Damage {
             offload::blocking(move || files.verify(file, &files.path(file)).is_ok()).await;
         if !is_intact {
             self.suspects.add(file);
-            self.suspects.check(&[file]).await;
+            self.suspects.check(&[file], || false).await;
         }
         is_intact
     }

@@ -30,8 +30,9 @@ impl Suspects {
         self.added.notify_one();
     }
 
-    /// Adds those `files` that were not just read, and waits for all of them. Cancel-safe: the reading continues.
-    pub(crate) async fn check(&self, files: &[DataFile]) {
+    /// Adds those `files` that were not just read, and waits for all of them, or until `is_decided`. Cancel-safe: the reading
+    /// continues.
+    pub(crate) async fn check(&self, files: &[DataFile], is_decided: impl Fn() -> bool) {
         let is_unchecked = |file: &&DataFile| !self.sets.lock().checked.contains(*file);
         files.iter().filter(is_unchecked).for_each(|file| self.add(*file));
         for file in files {
@@ -41,6 +42,9 @@ impl Suspects {
                     break;
                 }
                 progress.await;
+                if is_decided() {
+                    return;
+                }
             }
         }
     }
