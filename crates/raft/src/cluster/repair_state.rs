@@ -11,9 +11,9 @@ use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const LAST_RESORT: &str = "if an unreadable job keeps blocking the workers, stop them, and give it up with `beanpole tube \
-                           clear --id ID`. The last resort is `beanpole recover --from DIR --to NEW`, or a backup. See \
-                           docs/DAMAGE.md";
+const LAST_RESORT: &str = "if an unreadable job keeps blocking the workers, stop them and their agents, and give it up with \
+                           `beanpole tube clear --id ID`. The last resort is `beanpole recover --from DIR --to NEW`, or a \
+                           backup. See docs/DAMAGE.md";
 
 #[derive(Default)]
 pub(crate) struct RepairState {
