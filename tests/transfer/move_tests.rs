@@ -179,6 +179,19 @@ fn a_restarted_source_keeps_the_job_that_has_reused_an_id() {
 }
 
 #[test]
+fn a_source_that_restarts_without_a_binlog_keeps_the_twin_of_a_staged_job() {
+    for program in [Target::Beanstalkd, Target::Beanpole] {
+        let Some((scene, mut server, mut client, line)) = start(program) else { continue };
+        let id = put(&mut client, "tick", (1, 0), 0);
+        scene.interrupt(&line, &["delete "], 1);
+        server.restart();
+        assert_eq!(put(&mut server.connect(), "tick", (1, 0), 0), id);
+        scene.expect(&line, 0, "");
+        assert_eq!(scene.take_jobs(), ["tick ready 1 4"; 2], "{program:?}");
+    }
+}
+
+#[test]
 fn a_staged_batch_is_shown_and_outlives_its_source_and_a_restart() {
     let (mut scene, mut server, mut client, line) = start(Target::Beanpole).unwrap();
     put(&mut client, "a", (1, 3600), 0);

@@ -61,6 +61,11 @@ impl Source {
         id.chars().filter(char::is_ascii_alphanumeric).take(32).collect()
     }
 
+    /// Whether it may have jobs from before its start, because it has a binlog or a data directory.
+    pub(super) fn keeps_jobs(&self) -> bool {
+        self.stats.text("binlog-current-index") != "0"
+    }
+
     /// Moves of different tubes are different transfers, so that they can run side by side. Their names begin with that of
     /// a move of all tubes.
     pub(super) fn transfer_name(&self, chosen: &[TubeName]) -> String {

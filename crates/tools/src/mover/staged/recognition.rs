@@ -16,7 +16,7 @@ use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, TransferStatus};
 pub(super) enum Likeness {
     /// No job, or one with another body.
     Absent,
-    /// A job with the same body that is younger, or in another tube.
+    /// A job with the same body that is younger, in another tube, or at a server that keeps no jobs across a restart.
     Similar,
     Equal,
 }
@@ -115,7 +115,9 @@ pub(super) fn likenesses(
     jobs: &[StagingJob],
 ) -> Result<Vec<Likeness>, MoveError> {
     let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
-    inspect(source, &ids, |at, peeked| likeness(&jobs[at], peeked))
+    // Ages count whole seconds, so they do not tell a job from a twin that was put right after a quick restart.
+    let best = if source.keeps_jobs() { Likeness::Equal } else { Likeness::Similar };
+    inspect(source, &ids, |at, peeked| likeness(&jobs[at], peeked).min(best))
 }
 
 /// Calls `judge` with each position in `ids` and its job. Only one batch of bodies is in memory at a time.
