@@ -157,6 +157,7 @@ impl Order<'_> {
         // The target does not know how far an import has come that began before its upgrade.
         let is_resumed = options.member.is_some() && has_journal;
         let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &control)? else {
+            server::require_sessions(ports)?;
             match is_resumed {
                 true => warn(
                     "this continues the at-least-once import whose progress is in the file beanpole-import",

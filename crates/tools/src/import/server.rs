@@ -4,10 +4,12 @@
 //! key by which the cluster knows it again. So an import that was cut short can be repeated.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_binlog::{Job, Log, State, Survey};
 use beanpole_client::{Client, Command, Options, Pending, PutKey, Request, Session, TubeName};
-use beanpole_protocol::MOVER_TUBE;
+use beanpole_protocol::trunk::TRUNK_VERSION;
+use beanpole_protocol::{MOVER_TUBE, Reply};
 use beanpole_system::clock::Clock;
 use beanpole_system::task;
 
@@ -16,7 +18,8 @@ use super::jobs::delay_of;
 use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
-use crate::plain::{ClientPorts, Fields};
+use crate::plain::{ClientPorts, Connection, Fields};
+use crate::transfer::TransferError;
 use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
@@ -25,6 +28,21 @@ const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Keeps a job from workers until it is buried, seconds.
 const LONG_DELAY: u32 = u32::MAX;
+
+/// How long the check for sessions waits for the server.
+const CHECK_LIMIT: Duration = Duration::from_secs(2);
+
+/// Fails if the server refuses the sessions that [`put`] needs. The client would take that for an outage, and wait. Any other
+/// failure may be one.
+pub(super) fn require_sessions(ports: &ClientPorts) -> Result<(), TransferError> {
+    let trunk = [Command::Trunk { version: TRUNK_VERSION }];
+    match Connection::open(ports, CHECK_LIMIT).and_then(|mut server| server.ask_all(&trunk)) {
+        Ok(replies) if replies == [Reply::UnknownCommand] => {
+            Err(TransferError::NoImportTarget(ports.name.clone()))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// Puts all jobs that are not there yet. Returns their number.
 pub(super) fn put(

@@ -45,7 +45,7 @@ pub(super) fn import(
     if earlier.len() == survey.jobs() {
         return Ok(earlier.len());
     }
-    imported::record(target, &marks(log, survey, summary)?)?;
+    let unrecorded = Some(marks(log, survey, summary)?);
     Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
     report.expect(survey.jobs() - earlier.len());
     let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
@@ -53,7 +53,7 @@ pub(super) fn import(
         State::Buried => (tubes.get(&job.tube).copied().unwrap_or_default(), true, job.order),
         _ => (tubes.get(&job.tube).copied().unwrap_or_default(), false, job.facts.id),
     };
-    let mut importer = Importer { transfer, clock, report, full: None };
+    let mut importer = Importer { target, transfer, unrecorded, clock, report, full: None };
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
         let job = job.map_err(ImportError::from)?;
@@ -115,23 +115,36 @@ fn require_no_move(
     Ok(())
 }
 
-/// Marks a sample of all jobs, and one job of each tube and state, because workers may leave only a few buried or delayed ones.
+/// Marks a sample of all jobs, and the job of each tube and state that a worker would get last, because only a few may be left.
 pub(super) fn marks(
     log: &Log,
     survey: &Survey,
     summary: &Summary,
 ) -> Result<Vec<Mark>, ImportError> {
     let sampled = BTreeSet::from_iter(summary.sampled_ids().take(MARKS_MAX / 2));
-    let (mut marks, mut lines) = (Vec::new(), BTreeSet::new());
+    let (mut marks, mut lines) = (BTreeSet::new(), BTreeMap::new());
     for job in log.jobs(survey, true) {
         let job = job?;
-        let is_first =
-            lines.len() < MARKS_MAX / 2 && lines.insert((job.tube.clone(), state_of(&job)));
-        if is_first || sampled.contains(&job.facts.id) {
-            marks.push((job.facts.id, fingerprint_of(&job)));
+        let mark = (job.facts.id, fingerprint_of(&job));
+        marks.extend(sampled.contains(&job.facts.id).then_some(mark));
+        let (line, place) = ((job.tube.clone(), state_of(&job)), (rank_of(&job), mark));
+        if let Some(last) = lines.get_mut(&line) {
+            *last = place.max(*last);
+        } else if lines.len() < MARKS_MAX / 2 {
+            lines.insert(line, place);
         }
     }
-    Ok(marks)
+    marks.extend(lines.into_values().map(|(_, mark)| mark));
+    Ok(Vec::from_iter(marks))
+}
+
+/// Jobs of one tube and state are delivered or kicked in this order, and then in that of their ids.
+fn rank_of(job: &Job) -> u64 {
+    match state_of(job) {
+        transfer::State::Ready => job.facts.priority.into(),
+        transfer::State::Delayed => job.facts.deadline,
+        transfer::State::Buried => job.order,
+    }
 }
 
 fn fingerprint_of(job: &Job) -> u64 {
@@ -139,7 +152,10 @@ fn fingerprint_of(job: &Job) -> u64 {
 }
 
 struct Importer<'a> {
+    target: &'a Target<'a>,
     transfer: Transfer<'a>,
+    /// The marks, until the first job is published. An import that brings no job must not prevent a move.
+    unrecorded: Option<Vec<Mark>>,
     clock: &'a dyn Clock,
     report: &'a mut Report,
     /// The last tube that had no room. Its other jobs must not overtake the refused one.
@@ -161,6 +177,9 @@ impl Importer<'_> {
             if *why != StagingRefusal::TooBig {
                 self.full = Some(job.tube.clone());
             }
+        }
+        if let Some(marks) = self.unrecorded.take_if(|_| !staged.is_empty()) {
+            imported::record(self.target, &marks)?;
         }
         self.transfer.publish_and_record(&staged)?;
         for (_, job) in batch.iter().filter(|(number, _)| !refused.contains_key(number)) {

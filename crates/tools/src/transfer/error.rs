@@ -95,10 +95,16 @@ pub enum TransferError {
     /// The source has the job with this id in common with an imported binlog.
     #[error(
         "the source has jobs of a binlog that was imported into the target, wholly or in part, such as job {0}. They would \
-         arrive twice. Stop the source, and repeat the import if it is unfinished. To move all jobs regardless, pass --to \
-         with a client address of the target"
+         arrive twice. Stop the source, and repeat the import if it is unfinished. If this is another server with an equal \
+         job, or to move all jobs regardless, pass --to with a client address of the target"
     )]
     Imported(u64),
+    /// The server at this address cannot be the target of an import.
+    #[error(
+        "nothing was imported: {0} is an agent or a beanstalkd, or it requires a token. Run the command on a member or an \
+         administrator's host, with --to but no address, or give it the client address of a beanpole server"
+    )]
+    NoImportTarget(String),
 }
 
 /// The error `E` of a command, or one of its transfer.
