@@ -149,9 +149,12 @@ impl Log {
             if let Some(due) = self.sync_due_at() {
                 at_most(due.saturating_sub(now()));
             }
-        } else if !self.is_marked && self.overlap.is_idle() {
+            return wait;
+        }
+        if !self.is_marked && self.overlap.is_idle() {
             at_most((self.synced_at + IDLE_MARK_AFTER).saturating_sub(now()));
-        } else if self.can_raise_durable_sequence() {
+        }
+        if self.can_raise_durable_sequence() {
             at_most((self.durable_sequence_at + DURABLE_SEQUENCE_EVERY).saturating_sub(now()));
         }
         wait

@@ -329,6 +329,32 @@ fn an_idle_log_writes_one_mark_and_no_more() {
 }
 
 #[test]
+fn the_durable_sequence_does_not_wait_for_the_mark() {
+    let (disk, millis) = (SimDisk::new(), Arc::new(AtomicU64::new(0)));
+    let clock = Arc::clone(&millis);
+    let now = Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed)));
+    let options = WalOptions { now, ..small_options() };
+    let bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
+    let stored = || hard::Hard::open(&disk, &dir(), OWNER).unwrap().state().durable_sequence;
+    // A vote raises it, and begins the first second.
+    bench.vote("first");
+    let lag = |second: u64| {
+        millis.store(second * 1000 + 990, Ordering::Relaxed);
+        bench.append(1, second..second + 1, 10);
+        std::thread::sleep(Duration::from_millis(30));
+        let (before, elapsed) = (stored(), test_now());
+        millis.fetch_add(10, Ordering::Relaxed);
+        while stored() == before {
+            assert!(elapsed() < Duration::from_secs(30), "it is never raised");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        elapsed()
+    };
+    // The mark is due after 500 ms. A busy machine can delay some of the rounds.
+    assert!((0..4).map(lag).min().unwrap() < Duration::from_millis(250));
+}
+
+#[test]
 fn weaker_policies_acknowledge_before_the_sync_and_still_sync_votes() {
     for sync in [SyncPolicy::Never, SyncPolicy::Every(Duration::from_secs(3600))] {
         let disk = SimDisk::new();
