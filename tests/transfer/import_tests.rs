@@ -1,7 +1,7 @@
 //! Single cases of `import --to`.
 
 use super::scene::{Scene, put, source};
-use crate::support::{Agent, Machine, Target};
+use crate::support::{Agent, Machine, Target, wait_for_log};
 
 #[test]
 #[ignore = "long: .ci/run long"]
@@ -205,35 +205,24 @@ fn a_move_does_not_bring_the_jobs_of_an_imported_binlog() {
 
 #[test]
 fn a_move_recognizes_an_imported_binlog_by_the_job_that_workers_get_last() {
-    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
-    let mut client = server.connect();
-    for id in 1..=2000 {
-        put(&mut client, "a", (if id == 777 { 2 } else { 1 }, 0), 0);
+    for delay in [0, 3600] {
+        let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
+        let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else {
+            return;
+        };
+        let mut client = server.connect();
+        for id in 1..=2000 {
+            put(&mut client, "a", (if id == 777 { 2 } else { 1 }, delay), 0);
+        }
+        server.kill();
+        scene.expect(&format!("import --from {} --to", dir.path().display()), 0, "put 2000 jobs");
+        server.restart();
+        client = server.connect();
+        for id in (1..=2000).filter(|id| *id != 777) {
+            client.expect(&format!("delete {id}"), "DELETED");
+        }
+        scene.expect(&format!("move --from {address}"), 1, "such as job 777.");
     }
-    server.kill();
-    scene.expect(&format!("import --from {} --to", dir.path().display()), 0, "put 2000 jobs");
-    server.restart();
-    client = server.connect();
-    for id in (1..=2000).filter(|id| *id != 777) {
-        client.expect(&format!("delete {id}"), "DELETED");
-    }
-    scene.expect(&format!("move --from {address}"), 1, "such as job 777.");
-}
-
-#[test]
-fn an_import_that_brought_no_job_does_not_prevent_a_move() {
-    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
-    put(&mut server.connect(), "old", (1, 0), 0);
-    server.kill();
-    scene.expect("tube set default max_jobs=1", 0, "");
-    put(&mut scene.target.client(0), "new", (1, 0), 0);
-    scene.expect(&format!("import --from {} --to", dir.path().display()), 1, "put 0 jobs");
-    assert_eq!(scene.take_jobs(), ["new ready 1 3"]);
-    server.restart();
-    server.connect();
-    scene.expect(&format!("move --from {address}"), 0, "Moved: 1.");
 }
 
 #[test]
@@ -248,5 +237,8 @@ fn an_import_refuses_an_agent_and_a_beanstalkd_at_once() {
         let line = format!("import --from {} --to {address}", dir.path().display());
         scene.expect(&line, 1, &format!("{address} is an agent or a beanstalkd"));
     }
+    let line = format!("import --from {} --to 127.0.0.1:{}", dir.path().display(), scene.host.port);
+    let _waiting = scene.host.spawn(&mut scene.host.command(&line));
+    wait_for_log(|| scene.host.log(), &format!("{}: Connection refused", scene.host.port));
     assert!(scene.take_jobs().is_empty() && !scene.host.path("beanpole-import").exists());
 }

@@ -179,15 +179,25 @@ fn a_restarted_source_keeps_the_job_that_has_reused_an_id() {
 }
 
 #[test]
-fn a_source_that_restarts_without_a_binlog_keeps_the_twin_of_a_staged_job() {
-    for program in [Target::Beanstalkd, Target::Beanpole] {
-        let Some((scene, mut server, mut client, line)) = start(program) else { continue };
-        let id = put(&mut client, "tick", (1, 0), 0);
+fn a_source_that_restarts_empty_keeps_the_twin_of_a_staged_job() {
+    let programs = [Target::Beanstalkd, Target::Beanpole];
+    for (program, has_log) in programs.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
+        let log = dir.path().join("log");
+        std::fs::create_dir(&log).unwrap();
+        let Some((mut server, address)) = source(program, has_log.then_some(&log)) else {
+            continue;
+        };
+        let line = format!("move --from {}", scene.trap.before_port(address));
+        let id = put(&mut server.connect(), "tick", (1, 0), 0);
         scene.interrupt(&line, &["delete "], 1);
+        server.kill();
+        std::fs::remove_dir_all(&log).unwrap();
+        std::fs::create_dir(&log).unwrap();
         server.restart();
         assert_eq!(put(&mut server.connect(), "tick", (1, 0), 0), id);
         scene.expect(&line, 0, "");
-        assert_eq!(scene.take_jobs(), ["tick ready 1 4"; 2], "{program:?}");
+        assert_eq!(scene.take_jobs(), ["tick ready 1 4"; 2], "{program:?}, log: {has_log}");
     }
 }
 

@@ -19,8 +19,8 @@ use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
 use crate::plain::{ClientPorts, Connection, Fields};
-use crate::transfer::TransferError;
 use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
+use crate::transfer::{TransferError, warn};
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
@@ -33,14 +33,18 @@ const LONG_DELAY: u32 = u32::MAX;
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
 
 /// Fails if the server refuses the sessions that [`put`] needs. The client would take that for an outage, and wait. Any other
-/// failure may be one.
+/// failure may be one, so it only gets a warning with its cause.
 pub(super) fn require_sessions(ports: &ClientPorts) -> Result<(), TransferError> {
     let trunk = [Command::Trunk { version: TRUNK_VERSION }];
     match Connection::open(ports, CHECK_LIMIT).and_then(|mut server| server.ask_all(&trunk)) {
         Ok(replies) if replies == [Reply::UnknownCommand] => {
             Err(TransferError::NoImportTarget(ports.name.clone()))
         }
-        _ => Ok(()),
+        Ok(_) => Ok(()),
+        Err(error) => {
+            warn(&format!("{}: {error}. The import keeps trying for a minute", ports.name));
+            Ok(())
+        }
     }
 }
 

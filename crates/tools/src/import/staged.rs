@@ -42,10 +42,11 @@ pub(super) fn import(
         .done
         .iter()
         .for_each(|(first, end)| _ = earlier.insert_range(*first..survey.jobs().min(*end)));
+    // Before any job is staged, because `move --resume` can publish it. A complete import by 0.5.0 has left no marks.
+    imported::record(target, &marks(log, survey, summary)?)?;
     if earlier.len() == survey.jobs() {
         return Ok(earlier.len());
     }
-    let unrecorded = Some(marks(log, survey, summary)?);
     Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
     report.expect(survey.jobs() - earlier.len());
     let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
@@ -53,7 +54,7 @@ pub(super) fn import(
         State::Buried => (tubes.get(&job.tube).copied().unwrap_or_default(), true, job.order),
         _ => (tubes.get(&job.tube).copied().unwrap_or_default(), false, job.facts.id),
     };
-    let mut importer = Importer { target, transfer, unrecorded, clock, report, full: None };
+    let mut importer = Importer { transfer, clock, report, full: None };
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
         let job = job.map_err(ImportError::from)?;
@@ -127,23 +128,26 @@ pub(super) fn marks(
         let job = job?;
         let mark = (job.facts.id, fingerprint_of(&job));
         marks.extend(sampled.contains(&job.facts.id).then_some(mark));
-        let (line, place) = ((job.tube.clone(), state_of(&job)), (rank_of(&job), mark));
-        if let Some(last) = lines.get_mut(&line) {
-            *last = place.max(*last);
-        } else if lines.len() < MARKS_MAX / 2 {
-            lines.insert(line, place);
+        for (state, rank) in places_of(&job) {
+            let line = (job.tube.clone(), state);
+            if let Some(last) = lines.get_mut(&line) {
+                *last = (rank, mark).max(*last);
+            } else if lines.len() < MARKS_MAX / 2 {
+                lines.insert(line, (rank, mark));
+            }
         }
     }
     marks.extend(lines.into_values().map(|(_, mark)| mark));
     Ok(Vec::from_iter(marks))
 }
 
-/// Jobs of one tube and state are delivered or kicked in this order, and then in that of their ids.
-fn rank_of(job: &Job) -> u64 {
+/// The states in which a job waits or will wait by itself, and its rank there. Jobs of equal rank leave in the order of their ids.
+fn places_of(job: &Job) -> Vec<(transfer::State, u64)> {
+    let ready = (transfer::State::Ready, job.facts.priority.into());
     match state_of(job) {
-        transfer::State::Ready => job.facts.priority.into(),
-        transfer::State::Delayed => job.facts.deadline,
-        transfer::State::Buried => job.order,
+        transfer::State::Ready => vec![ready],
+        transfer::State::Delayed => vec![(transfer::State::Delayed, job.facts.deadline), ready],
+        transfer::State::Buried => vec![(transfer::State::Buried, job.order)],
     }
 }
 
@@ -152,10 +156,7 @@ fn fingerprint_of(job: &Job) -> u64 {
 }
 
 struct Importer<'a> {
-    target: &'a Target<'a>,
     transfer: Transfer<'a>,
-    /// The marks, until the first job is published. An import that brings no job must not prevent a move.
-    unrecorded: Option<Vec<Mark>>,
     clock: &'a dyn Clock,
     report: &'a mut Report,
     /// The last tube that had no room. Its other jobs must not overtake the refused one.
@@ -177,9 +178,6 @@ impl Importer<'_> {
             if *why != StagingRefusal::TooBig {
                 self.full = Some(job.tube.clone());
             }
-        }
-        if let Some(marks) = self.unrecorded.take_if(|_| !staged.is_empty()) {
-            imported::record(self.target, &marks)?;
         }
         self.transfer.publish_and_record(&staged)?;
         for (_, job) in batch.iter().filter(|(number, _)| !refused.contains_key(number)) {

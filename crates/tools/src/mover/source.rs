@@ -61,9 +61,11 @@ impl Source {
         id.chars().filter(char::is_ascii_alphanumeric).take(32).collect()
     }
 
-    /// Whether it may have jobs from before its start, because it has a binlog or a data directory.
+    /// Whether it may have jobs from before its start. Each start begins a new file of the log, so a server that writes its
+    /// first file, or none, has started empty. A member may have received its jobs from another.
     pub(super) fn keeps_jobs(&self) -> bool {
-        self.stats.text("binlog-current-index") != "0"
+        let has_started_empty = matches!(self.stats.text("binlog-current-index"), "0" | "1");
+        !has_started_empty || !self.stats.text("cluster").is_empty()
     }
 
     /// Moves of different tubes are different transfers, so that they can run side by side. Their names begin with that of

@@ -16,7 +16,7 @@ use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, TransferStatus};
 pub(super) enum Likeness {
     /// No job, or one with another body.
     Absent,
-    /// A job with the same body that is younger, in another tube, or at a server that keeps no jobs across a restart.
+    /// A job with the same body that is younger, in another tube, or at a server that has started empty.
     Similar,
     Equal,
 }
