@@ -333,14 +333,16 @@ fn the_durable_sequence_does_not_wait_for_the_mark() {
     let (disk, millis) = (SimDisk::new(), Arc::new(AtomicU64::new(0)));
     let clock = Arc::clone(&millis);
     let now = Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed)));
-    let options = WalOptions { now, ..small_options() };
+    // A new segment would update `hard` too.
+    let (segment_bytes_first, segment_bytes_max) = (1 << 16, 1 << 16);
+    let options = WalOptions { now, segment_bytes_first, segment_bytes_max, ..small_options() };
     let bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
     let stored = || hard::Hard::open(&disk, &dir(), OWNER).unwrap().state().durable_sequence;
-    // A vote raises it, and begins the first second.
-    bench.vote("first");
-    let lag = |second: u64| {
-        millis.store(second * 1000 + 990, Ordering::Relaxed);
-        bench.append(1, second..second + 1, 10);
+    let lag = |round: u64| {
+        // A vote raises it before it is acknowledged, so the next update is due in exactly a second.
+        bench.vote("again");
+        millis.fetch_add(990, Ordering::Relaxed);
+        bench.append(1, round..round + 1, 10);
         std::thread::sleep(Duration::from_millis(30));
         let (before, elapsed) = (stored(), test_now());
         millis.fetch_add(10, Ordering::Relaxed);
