@@ -343,6 +343,7 @@ fn the_durable_sequence_does_not_wait_for_the_mark() {
         bench.vote("again");
         millis.fetch_add(990, Ordering::Relaxed);
         bench.append(1, round..round + 1, 10);
+        // The log must choose its next wait before the update is due. Nothing shows when it has.
         std::thread::sleep(Duration::from_millis(30));
         let (before, elapsed) = (stored(), test_now());
         millis.fetch_add(10, Ordering::Relaxed);
