@@ -179,6 +179,27 @@ fn a_member_with_a_damaged_log_is_replaced_under_a_new_id() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn running_members_replace_their_damaged_logs_before_a_power_failure() {
+    let mut scene = Scene::empty(Setup::Created);
+    scene.jobs = 500;
+    put_jobs(&mut scene.client(0), scene.jobs);
+    scene.until_healthy();
+    let segments = |host: usize| files(&scene.hosts[host].data().join("wal"), "log-");
+    flip_bit(&segments(0)[0], 140);
+    fs::remove_file(&segments(1)[1]).unwrap();
+    segments(2).iter().for_each(|it| flip_bit(it, 140));
+    scene.back_up(&[0, 1, 2]);
+    for host in &scene.hosts {
+        wait_for_log(|| host.log(), "found a damaged file");
+    }
+    scene.until_healthy();
+    (0..3).for_each(|host| scene.kill(host));
+    (0..3).for_each(|host| scene.start(host));
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn ten_times_the_backlog_is_repaired_within_the_memory_budget() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs *= 10;

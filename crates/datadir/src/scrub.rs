@@ -1,4 +1,4 @@
-//! Finds damage before a job is needed: rereads all checkpoints and run files once a day, and suspects at once.
+//! Finds damage before a job is needed: rereads all checkpoints, run files and the log once a day, and suspects at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::listed::ListedRuns;
 use crate::state::SharedState;
 use beanpole_runs::RunUid;
 use beanpole_storage::error::StorageError;
+use beanpole_storage::wal::Segments;
 use beanpole_system::chain::Chain;
 use beanpole_system::offload;
 
@@ -43,6 +44,7 @@ pub(crate) struct Scrubber {
     pub(crate) state: Arc<SharedState>,
     pub(crate) cold: ColdRuns,
     pub(crate) listed: ListedRuns,
+    pub(crate) segments: Segments,
 }
 
 /// The progress of the last pass, which a restart continues. These are the contents of the file, by position.
@@ -138,16 +140,21 @@ impl Scrubber {
             Ok(()) => it.damage.forget(|damaged| was_damaged && damaged == file),
             // It may have been removed meanwhile.
             Err(_) if !it.needed().contains(&file) => {}
-            Err(error) if error.is_loss() => it.damage.add(file, &error),
+            Err(error) if error.is_loss() => {
+                if let DataFile::Segment(number) = file {
+                    it.segments.retire(number);
+                }
+                it.damage.add(file, &error);
+            }
             Err(error) => tracing::warn!("cannot verify a file: {}", Chain(&error)),
         })
         .await;
     }
 
     async fn read(&self, file: DataFile, pause: Duration) -> Result<(), StorageError> {
-        let files = self.damage.files.clone();
-        let mut unfinished =
-            Some(offload::blocking(move || files.check(file, &files.path(file))).await?);
+        let (files, unwritten_from) = (self.damage.files.clone(), self.segments.unwritten_from());
+        let begin = move || files.check(file, &files.path(file), unwritten_from);
+        let mut unfinished = Some(offload::blocking(begin).await?);
         while let Some(mut check) = unfinished {
             sleep(pause).await;
             // The other thread also closes the file, which frees its blocks if it was removed.
@@ -158,12 +165,14 @@ impl Scrubber {
         Ok(())
     }
 
-    /// The files that the queue or one of the checkpoints needs. Blocks.
+    /// The files that the queue, one of the checkpoints or the next start needs. Blocks.
     fn needed(&self) -> BTreeSet<DataFile> {
         let checkpoints = self.damage.files.list("checkpoints").unwrap_or_default();
         let mut runs = self.cold.with(|set| set.durable_files());
         runs.extend(self.listed.uids());
-        runs.iter().map(DataFile::from).chain(checkpoints).chain(self.newest_checkpoint()).collect()
+        let segments = self.segments.numbers().into_iter().map(DataFile::Segment);
+        let checkpoints = checkpoints.into_iter().chain(self.newest_checkpoint());
+        runs.iter().map(DataFile::from).chain(checkpoints).chain(segments).collect()
     }
 
     fn newest_checkpoint(&self) -> Option<DataFile> {
@@ -183,6 +192,10 @@ impl SharedState {
     /// What would end the damage to this state's files; `None` if there is none.
     pub(crate) fn remedy(&self, cold: &ColdRuns) -> Option<Remedy> {
         let damaged = Some(cold.damage()?.damaged()).filter(|it| !it.is_empty())?;
+        // The other remedies need a restart, which would fail until checkpoints have replaced that part of the log.
+        if damaged.keys().any(|file| file.is_segment()) {
+            return Some(Remedy::Checkpoint);
+        }
         let of_queue = cold.with(|set| set.durable_files());
         let of_start = self.lock().source.as_ref().map(|it| it.files()).unwrap_or_default();
         let use_of = |file: DataFile| Use {

@@ -149,6 +149,7 @@ impl SnapshotSource {
             DataFile::Run(uid) => {
                 self.read_run(RunUid(uid), at, file_bytes).map_err(io::Error::other)
             }
+            DataFile::Segment(_) => Err(io::Error::other("the log is not part of a checkpoint")),
         });
         Ok(chunks.collect::<io::Result<Vec<Bytes>>>()?.concat().into())
     }

@@ -59,7 +59,8 @@ impl Upkeep {
         // Measured before the first put is judged.
         checkpointer.measure(&state, &space, space.read_now());
         let (cold, listed) = (checkpointer.cold.clone(), checkpointer.listed.clone());
-        let scrubber = Scrubber { damage, state: Arc::clone(&state), cold, listed };
+        let segments = checkpointer.wal.segments();
+        let scrubber = Scrubber { damage, state: Arc::clone(&state), cold, listed, segments };
         Self { state, files: Some(Files { space, checkpointer, compaction, scrubber }) }
     }
 

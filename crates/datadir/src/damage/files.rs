@@ -1,4 +1,4 @@
-//! Names and verifies the files that follow from the committed log: checkpoints and run files.
+//! Names and verifies the files that hold jobs: checkpoints, run files and the segments of the log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use beanpole_runs::{RunCheck, RunUid};
 use beanpole_storage::Owner;
 use beanpole_storage::checkpoint::{self, CheckpointReader};
 use beanpole_storage::error::{Context, Part, StorageError};
+use beanpole_storage::wal::{SegmentCheck, Segments};
 use beanpole_system::disk::Disk;
 
 /// How much one step of a [`FileCheck`] reads, bytes. A step does not end within a record of a checkpoint.
 pub(crate) const STEP_BYTES: usize = 256 << 10;
 
-/// A checkpoint or a run file. It is stored and sent between members, so the order of the variants is fixed.
+/// A file with jobs. It is stored and sent between members, so the order of the variants is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DataFile {
@@ -22,6 +23,8 @@ pub enum DataFile {
     Checkpoint(u64),
     /// The run file with this UID.
     Run(u128),
+    /// The segment of the log with this number. It is never copied or moved, because it has this member's votes.
+    Segment(u64),
 }
 
 /// The files of one data directory. All methods that touch them block.
@@ -36,10 +39,11 @@ pub(crate) struct DataFiles {
 pub(crate) enum FileCheck {
     Checkpoint(Box<CheckpointReader>),
     Run(RunCheck),
+    Segment(Box<SegmentCheck>),
 }
 
 impl DataFile {
-    /// The file that `error` shows to be damaged, unreadable or missing.
+    /// The checkpoint or run file that `error` shows to be damaged, unreadable or missing.
     pub(crate) fn lost_by(error: &StorageError) -> Option<Self> {
         Self::named(error.path.file_name()?.to_str()?).filter(|_| error.is_loss())
     }
@@ -56,6 +60,7 @@ impl DataFile {
         match self {
             Self::Checkpoint(index) => checkpoint::name(index),
             Self::Run(uid) => beanpole_runs::name(RunUid(uid)),
+            Self::Segment(number) => Segments::file_name(number),
         }
     }
 
@@ -63,7 +68,12 @@ impl DataFile {
         match self {
             Self::Checkpoint(_) => Part::Checkpoint,
             Self::Run(_) => Part::Run,
+            Self::Segment(_) => Part::Log,
         }
+    }
+
+    pub(crate) fn is_segment(self) -> bool {
+        matches!(self, Self::Segment(_))
     }
 }
 
@@ -78,6 +88,7 @@ impl DataFiles {
         let folder = match file {
             DataFile::Checkpoint(_) => "checkpoints",
             DataFile::Run(_) => "runs",
+            DataFile::Segment(_) => "wal",
         };
         self.dir.join(folder).join(file.name())
     }
@@ -109,8 +120,13 @@ impl DataFiles {
         self.disk.open(path).and_then(|file| file.length()).ok()
     }
 
-    /// Begins to verify `file`, or a copy of it, at `path`.
-    pub(crate) fn check(&self, file: DataFile, path: &Path) -> Result<FileCheck, StorageError> {
+    /// Begins to verify `file`, or a copy of it, at `path`. A segment is read up to [`Segments::unwritten_from`].
+    pub(crate) fn check(
+        &self,
+        file: DataFile,
+        path: &Path,
+        unwritten_from: u64,
+    ) -> Result<FileCheck, StorageError> {
         let open = self.disk.open(path).context(file.part(), "open", path)?;
         // The page cache would hide damage on the disk.
         open.forget_cached(0..open.length().context(file.part(), "measure", path)?);
@@ -120,12 +136,16 @@ impl DataFiles {
                 FileCheck::Checkpoint(Box::new(reader))
             }
             DataFile::Run(uid) => FileCheck::Run(RunCheck::new(open, path, RunUid(uid))?),
+            DataFile::Segment(number) => {
+                let check = SegmentCheck::new(open, path, self.owner, number, unwritten_from)?;
+                FileCheck::Segment(Box::new(check))
+            }
         })
     }
 
     /// Verifies all of `file`, or a copy of it, at `path`.
     pub(crate) fn verify(&self, file: DataFile, path: &Path) -> Result<(), StorageError> {
-        let mut check = self.check(file, path)?;
+        let mut check = self.check(file, path, u64::MAX)?;
         while check.step()? {}
         Ok(())
     }
@@ -136,6 +156,7 @@ impl FileCheck {
     pub(crate) fn step(&mut self) -> Result<bool, StorageError> {
         match self {
             Self::Run(check) => Ok(check.step(STEP_BYTES)? > 0),
+            Self::Segment(check) => check.step(STEP_BYTES as u64),
             Self::Checkpoint(reader) => {
                 let mut bytes = 0;
                 while bytes < STEP_BYTES {

@@ -1,4 +1,4 @@
-//! What a member knows about damage to its checkpoints and run files.
+//! What a member knows about damage to its checkpoints, run files and log.
 //!
 //! `files` names and verifies those files, `suspects` has the ones to verify at once, and `ledger` remembers what was
 //! found. `remedy` decides what helps. The modules `scrub` and `repair` do the work.

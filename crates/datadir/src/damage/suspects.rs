@@ -60,10 +60,10 @@ impl Suspects {
         self.progress.notify_waiters();
     }
 
-    /// Lets all files be read again, unless that would undo the progress of a backup.
+    /// Lets all files be read again, unless that would undo the progress of a backup. No backup waits for the log.
     pub(crate) fn forget_checked(&self) {
         let mut sets = self.sets.lock();
-        if sets.waiting.is_empty() {
+        if sets.waiting.iter().all(|file| file.is_segment()) {
             sets.checked.clear();
         }
     }

@@ -23,6 +23,14 @@ impl Store {
         uids.iter().flatten().map(DataFile::from).collect()
     }
 
+    /// Has the log verified in the background.
+    pub fn verify_log(&self) {
+        let Some((damage, wal)) = self.damage().zip(self.log.wal.as_ref()) else { return };
+        for number in wal.segments().numbers() {
+            damage.suspects.add(DataFile::Segment(number));
+        }
+    }
+
     /// Prepares the download of a copy. Until the result is dropped, the log that continues the copy is kept, unless
     /// the disk is nearly full. `None` without a data directory.
     pub fn download(&self) -> Option<Download> {

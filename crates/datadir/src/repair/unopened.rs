@@ -244,7 +244,7 @@ impl Unopened {
             DataFile::named(name).is_some_and(|it| damaged.contains_key(&it))
         })?;
         let mut total_bytes = 0;
-        for file in damaged.into_keys() {
+        for file in damaged.into_keys().filter(|file| !file.is_segment()) {
             let (from, to) = (files.path(file), dir.join(file.name()));
             let length = files.length(&from);
             total_bytes += length.or_else(|| files.length(&to)).unwrap_or(0);

@@ -76,6 +76,8 @@ pub(super) struct Written {
     pub(super) ticket: u64,
     /// The index after the last entry.
     pub(super) next_index: u64,
+    /// The sequence after the last record.
+    pub(super) next_sequence: u64,
     /// Bytes of log, counted since it was opened.
     pub(super) position: u64,
     /// Records written since the start.
@@ -90,6 +92,7 @@ pub(super) struct Index {
     points: VecDeque<Point>,
     /// Entries from here on cannot be read.
     next: u64,
+    next_sequence: u64,
     purged: Option<EntryId>,
     /// Truncations that are not written yet: their tickets, and the first removed index.
     cuts: VecDeque<(u64, u64)>,
@@ -118,6 +121,7 @@ impl Index {
             }
         }
         self.next = written.next_index;
+        self.next_sequence = written.next_sequence;
         self.position = written.position;
         self.records = written.records;
         self.cuts.retain(|(ticket, _)| *ticket > written.ticket);
@@ -177,6 +181,14 @@ impl Index {
             self.points.retain(|point| point.segment >= oldest.number);
         }
         taken
+    }
+
+    pub(super) fn next_sequence(&self) -> u64 {
+        self.next_sequence
+    }
+
+    pub(super) fn segment_numbers(&self) -> Vec<u64> {
+        self.segments.iter().map(|segment| segment.number).collect()
     }
 
     pub(super) fn oldest_segment(&self) -> Option<u64> {
@@ -260,7 +272,7 @@ mod tests {
     use super::*;
 
     fn written(ticket: u64, next_index: u64) -> Written {
-        Written { ticket, next_index, position: 0, records: 0 }
+        Written { ticket, next_index, next_sequence: 0, position: 0, records: 0 }
     }
 
     fn point(index: u64) -> Event {

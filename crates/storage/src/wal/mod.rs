@@ -11,8 +11,8 @@
 //! one.
 //!
 //! Read on in `thread` (the loop), `writer` (how a group is written), `recovery` (how a log is
-//! opened), `record`, `segment` and `hard` (the formats), `index` and `reader` (reading), `remains` (what is left of a
-//! damaged log).
+//! opened), `record`, `segment` and `hard` (the formats), `index` and `reader` (reading), `verification` (finding
+//! damage while the log is open), `remains` (what is left of a damaged log).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,6 +46,7 @@ mod shared;
 mod survey;
 mod thread;
 mod types;
+mod verification;
 mod writer;
 
 #[cfg(test)]
@@ -55,6 +56,7 @@ pub use self::types::{
     Done, ENTRY_BYTES_MAX, EntryId, Fatal, Payload, QUEUE_OPS_MAX, Recovered, SEGMENT_BYTES_FLOOR,
     SMALL_BYTES_MAX, SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
 };
+pub use self::verification::{SegmentCheck, Segments};
 
 /// The log. Dropping it [closes](Self::close) it.
 pub struct Wal {
@@ -182,6 +184,11 @@ impl Wal {
     {
         let shared = Arc::clone(&self.shared);
         move |from, to, bytes_max| reader::read(&shared, from, to, bytes_max)
+    }
+
+    /// Its segments, for verifying them.
+    pub fn segments(&self) -> Segments {
+        Segments(Arc::clone(&self.shared))
     }
 
     /// The bytes of log that were written after the entry at `index`, to within 128 KiB.

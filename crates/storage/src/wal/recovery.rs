@@ -163,6 +163,7 @@ fn fill_index(
     let written = Written {
         ticket: 0,
         next_index: next_after(replay.last),
+        next_sequence: replay.sequence,
         position: replay.position,
         records: 0,
     };

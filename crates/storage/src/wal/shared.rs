@@ -19,7 +19,7 @@ use super::{Fatal, WalOptions};
 use crate::background::{BackgroundHandle, Job, Lane, Step, ZeroFill};
 use crate::error::{Context, Fault, Part, StorageError};
 use crate::reserve::Reserve;
-use beanpole_system::disk::{Disk, DiskFile, is_full};
+use beanpole_system::disk::{Disk, DiskFile, is_full, remove_if_there};
 use beanpole_system::draft::DraftFile;
 use beanpole_system::histogram::{Histogram, REPLY_TIMES};
 use beanpole_system::worker::Signal;
@@ -54,6 +54,8 @@ pub(super) struct Shared {
     pub(super) may_overlap: AtomicBool,
     /// See [`Wal::overlap_gap`](super::Wal::overlap_gap). Nanoseconds; 0 for `None`.
     pub(super) overlap_gap_nanos: AtomicU64,
+    /// The newest segment that is [retired](super::Segments::retire); 0 for none. Older ones count as retired too.
+    pub(super) retired_upto: AtomicU64,
     /// True once overwriting a part of a file has failed because the disk is full. Then the file
     /// system is copy-on-write, and spares do not help.
     copies_on_write: AtomicBool,
@@ -115,6 +117,7 @@ impl Shared {
             write_ended: Signal::default(),
             may_overlap: AtomicBool::new(false),
             overlap_gap_nanos: AtomicU64::new(0),
+            retired_upto: AtomicU64::new(0),
             copies_on_write: AtomicBool::new(false),
             spares: Mutex::default(),
             serial: AtomicU64::new(1),
@@ -421,6 +424,10 @@ impl Shared {
         }
     }
 
+    pub(super) fn is_retired(&self, segment: &Segment) -> bool {
+        segment.number <= self.retired_upto.load(Ordering::Relaxed)
+    }
+
     /// Makes a purged segment a spare if it is useful, or removes it.
     pub(super) fn recycle(&self, segment: Arc<Segment>, wanted: u64) -> Result<(), StorageError> {
         let fitting = self.fitting(wanted, 0).unwrap_or(wanted);
@@ -442,7 +449,7 @@ impl Shared {
         };
         // A reader may still use the segment. There are no new readers, because the index no longer
         // has it.
-        if is_useful && Arc::strong_count(&segment) == 1 {
+        if is_useful && !self.is_retired(&segment) && Arc::strong_count(&segment) == 1 {
             let is_filled = segment.is_filled();
             let path = if is_filled { self.spare_path() } else { self.blank_path() };
             let renamed = self.disk.rename(&segment.path, &path);
@@ -463,7 +470,7 @@ impl Shared {
         let job = Remove { disk: self.disk.clone(), path: path.clone() };
         match self.background.try_submit(Lane::Log, Box::new(job)) {
             Ok(()) => Ok(()),
-            Err(_) => self.disk.remove(&path).context(Part::Log, "remove", &path),
+            Err(_) => remove_if_there(&*self.disk, &path).context(Part::Log, "remove", &path),
         }
     }
 }
@@ -501,7 +508,7 @@ struct Remove {
 
 impl Job for Remove {
     fn step(&mut self) -> Step {
-        if let Err(error) = self.disk.remove(&self.path) {
+        if let Err(error) = remove_if_there(&*self.disk, &self.path) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove an old segment");
         }
         Step::Finished { bytes: 0 }

@@ -74,6 +74,8 @@ impl Cluster {
         let source = self.store.state.lock().source.clone();
         let Some(source) = source else { return Ok(None) };
         self.require_intact(&source.files()).await?;
+        // A backup is also how an operator verifies a member. It does not contain the log, so it need not wait.
+        self.store.verify_log();
         Ok(Some(source.info().head.applied_index))
     }
 

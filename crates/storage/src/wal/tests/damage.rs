@@ -278,3 +278,53 @@ fn no_garbage_is_accepted_or_brings_recovery_down() {
         });
     }
 }
+
+/// The segments of an open log that fail their verification.
+fn damaged_segments(disk: &SimDisk, segments: &Segments) -> Vec<u64> {
+    let verify = |number| {
+        let path = dir().join(Segments::file_name(number));
+        let file = disk.open(&path).ok()?;
+        let mut check =
+            SegmentCheck::new(file, &path, OWNER, number, segments.unwritten_from()).ok()?;
+        while check.step(300).ok()? {}
+        Some(())
+    };
+    segments.numbers().into_iter().filter(|number| verify(*number).is_none()).collect()
+}
+
+#[test]
+fn an_open_log_finds_damage_in_any_segment_and_a_purge_ends_it() {
+    let faults: [fn(&SimDisk, &Path); 4] = [
+        |disk, path| assert!(disk.edit(path, |bytes| bytes[50] ^= 1)),
+        |disk, path| assert!(disk.edit(path, |bytes| bytes[400] ^= 1)),
+        |disk, path| assert!(disk.edit(path, |bytes| bytes.truncate(400))),
+        |disk, path| disk.remove(path).unwrap(),
+    ];
+    for (fault, is_current) in faults.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let disk = SimDisk::new();
+        let first = open(&disk);
+        first.vote("kept");
+        first.append(1, 0..45, 100);
+        drop(first);
+        let bench = open(&disk);
+        let segments = bench.wal.segments();
+        assert!(damaged_segments(&disk, &segments).is_empty());
+        bench.append(1, 45..48, 300);
+        assert!(damaged_segments(&disk, &segments).is_empty());
+
+        let numbers = segments.numbers();
+        let number = numbers[numbers.len() - if is_current { 1 } else { 2 }];
+        fault(&disk, &dir().join(Segments::file_name(number)));
+        assert_eq!(damaged_segments(&disk, &segments), [number]);
+        segments.retire(number);
+        bench.append(1, 48..49, 100);
+        bench.wal.purge(id(1, 47));
+        bench.append(1, 49..150, 100);
+        bench.append(1, 150..151, 100);
+        assert!(damaged_segments(&disk, &segments).is_empty());
+
+        let next = open(&disk.kill());
+        assert_eq!(next.recovered.vote.as_deref(), Some(&b"kept"[..]));
+        assert_eq!(next.terms(48, 1000).len(), 103);
+    }
+}

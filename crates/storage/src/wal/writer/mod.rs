@@ -146,6 +146,10 @@ impl Writer {
     ) -> Result<Room, StorageError> {
         let expected = next_after(self.at.last);
         assert!(id.index == expected, "entry {} after {expected}", id.index);
+        // Without space for another segment, a damaged one is better than none.
+        if self.must_leave_segment() && self.leave_segment()? == Room::Busy {
+            return Ok(Room::Busy);
+        }
         let room =
             self.push(&Content { kind: Kind::Entry, id, fill: &|out| payload.encode(out) })?;
         if room == Room::Taken {
@@ -255,6 +259,7 @@ impl Writer {
         Written {
             ticket,
             next_index: next_after(self.at.last),
+            next_sequence: self.at.sequence,
             position: self.at.position,
             records: self.records,
         }

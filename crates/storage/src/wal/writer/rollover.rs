@@ -76,6 +76,15 @@ impl Writer {
         Some([last, self.detach(ticket)])
     }
 
+    pub(super) fn must_leave_segment(&self) -> bool {
+        self.shared.is_retired(&self.at.segment) && !self.shared.full.load(Ordering::Relaxed)
+    }
+
+    /// Begins the next segment before this one is full.
+    pub(super) fn leave_segment(&mut self) -> Result<Room, StorageError> {
+        if self.detached > 0 { Ok(Room::Busy) } else { self.next_segment(0) }
+    }
+
     /// Ends this segment, syncs it, and begins the next one, with space for a record of
     /// `record_bytes`.
     pub(super) fn next_segment(&mut self, record_bytes: usize) -> Result<Room, StorageError> {

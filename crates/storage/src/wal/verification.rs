@@ -1,0 +1,94 @@
+//! Rereads the segments of an open log. Damage that is found then can be purged, whereas a start has to refuse it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::reader::{Scanner, lost_record};
+use super::record::Kind;
+use super::segment::{self, HEAD_BYTES, Head};
+use super::shared::Shared;
+use crate::Owner;
+use crate::error::{Context, Part, StorageError};
+use beanpole_system::disk::DiskFile;
+
+/// The segments of a log, for another thread. It does not keep the log from being closed.
+#[derive(Clone)]
+pub struct Segments(pub(super) Arc<Shared>);
+
+/// A segment that is being verified.
+pub struct SegmentCheck {
+    file: Arc<dyn DiskFile>,
+    path: PathBuf,
+    head: Head,
+    /// The offset and the sequence of the next record to read.
+    offset: u64,
+    sequence: u64,
+    unwritten_from: u64,
+}
+
+impl Segments {
+    /// The name of a segment's file.
+    pub fn file_name(number: u64) -> String {
+        segment::name(number)
+    }
+
+    /// The segments that the next start would read.
+    pub fn numbers(&self) -> Vec<u64> {
+        self.0.index.lock().segment_numbers()
+    }
+
+    /// The sequence of the first record that may not be written yet.
+    pub fn unwritten_from(&self) -> u64 {
+        self.0.index.lock().next_sequence()
+    }
+
+    /// Lets a purge remove a damaged segment: further entries go to another one, and its file is not reused.
+    pub fn retire(&self, number: u64) {
+        self.0.retired_upto.fetch_max(number, Ordering::Relaxed);
+    }
+}
+
+impl SegmentCheck {
+    /// Begins to verify the segment `number` in `file`, up to its seal or to [`Segments::unwritten_from`].
+    ///
+    /// # Errors
+    /// `Fault::Damaged` when it lacks the head of that segment, or an error of the disk.
+    pub fn new(
+        file: Arc<dyn DiskFile>,
+        path: &Path,
+        owner: Owner,
+        number: u64,
+        unwritten_from: u64,
+    ) -> Result<Self, StorageError> {
+        let mut bytes = [0; HEAD_BYTES];
+        file.read_exact_at(&mut bytes, 0).context(Part::Log, "read", path)?;
+        let head = Head::decode(&bytes, path)?
+            .filter(|head| head.owner == owner && head.number == number)
+            .ok_or_else(|| Part::Log.damaged(path, 0, "unreadable header"))?;
+        let (offset, sequence) = (HEAD_BYTES as u64, head.first_sequence);
+        Ok(Self { file, path: path.to_owned(), head, offset, sequence, unwritten_from })
+    }
+
+    /// Reads whole records of about `bytes` in all. Returns false once the segment is verified.
+    ///
+    /// # Errors
+    /// `Fault::Damaged`, or an error of the disk.
+    pub fn step(&mut self, bytes: u64) -> Result<bool, StorageError> {
+        let length = self.file.length().context(Part::Log, "measure", &self.path)?;
+        let end = self.head.bytes.min(length);
+        let mut scanner = Scanner::new(&*self.file, self.head.owner, self.head.number, end);
+        let step_end = self.offset + bytes;
+        while self.offset < step_end && self.sequence < self.unwritten_from {
+            let read = scanner.record(self.offset).context(Part::Log, "read", &self.path)?;
+            let record = read.ok().filter(|record| record.header.sequence == self.sequence);
+            let record = record.ok_or_else(|| lost_record(&self.path, self.offset))?;
+            if record.header.kind == Kind::Seal {
+                return Ok(false);
+            }
+            self.offset += record.bytes;
+            self.sequence += 1;
+        }
+        Ok(self.sequence < self.unwritten_from)
+    }
+}
