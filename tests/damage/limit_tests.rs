@@ -300,3 +300,22 @@ fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
     client().expect("peek 3000", "NOT_FOUND");
     client().expect_prefix("peek 3001", "FOUND");
 }
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
+    let machine = Machine::new();
+    let start = || machine.serve("-b data -l unix:socket", "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let mut server = start();
+    put_jobs(&mut client(), 1000);
+    files(&machine.path("data/wal"), "log-").iter().for_each(|it| fs::remove_file(it).unwrap());
+    wait_for_log(|| machine.log(), "found a damaged file");
+    let is_well = || machine.run("cluster status --fail-on problem -b data").code == Some(0);
+    let has_log = || !files(&machine.path("data/wal"), "log-").is_empty();
+    wait_until("a new segment is begun", PATIENCE, has_log);
+    wait_until("the damage has ended", PATIENCE, is_well);
+    server.kill();
+    let _server = start();
+    expect_jobs(&mut client(), 1000);
+}

@@ -15,7 +15,7 @@ use beanpole_runs::RunUid;
 use beanpole_storage::error::StorageError;
 use beanpole_storage::wal::Segments;
 use beanpole_system::chain::Chain;
-use beanpole_system::offload;
+use beanpole_system::{offload, periodic};
 
 const FILE: &str = "scrub";
 
@@ -37,6 +37,9 @@ const TRUST: Duration = Duration::from_secs(60);
 
 /// The time between two checks whether a damaged file is still needed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time between two checks whether all files of the log exist.
+const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct Scrubber {
@@ -60,7 +63,12 @@ struct Pass {
 impl Scrubber {
     /// Runs for as long as it is polled.
     pub(crate) async fn run(self) {
-        tokio::join!(self.check_suspects(), self.check_daily(), self.review());
+        tokio::join!(
+            self.check_suspects(),
+            self.check_daily(),
+            self.find_deleted_segments(),
+            self.review()
+        );
     }
 
     async fn check_suspects(&self) {
@@ -97,11 +105,29 @@ impl Scrubber {
         }
     }
 
+    /// People free a full disk by deleting "log files", and writes to an open file still succeed after that.
+    async fn find_deleted_segments(&self) {
+        loop {
+            periodic::next(LISTING_INTERVAL).await;
+            let deleted = self.blocking(|it| it.segments.deleted()).await;
+            deleted.into_iter().for_each(|it| self.damage.suspects.add(DataFile::Segment(it)));
+        }
+    }
+
     /// Forgets damaged files when nothing needs them any more.
     async fn review(&self) {
         loop {
             self.damage.found().await;
+            let (damaged, checkpoint) = (self.damage.damaged(), self.newest_checkpoint());
             sleep(REVIEW_INTERVAL).await;
+            // A failure to begin a segment ends the process, so a checkpoint has to save the jobs first.
+            if self.newest_checkpoint() != checkpoint {
+                for file in damaged.into_keys() {
+                    if let DataFile::Segment(number) = file {
+                        self.segments.retire(number);
+                    }
+                }
+            }
             self.blocking(|it| {
                 let (damaged, needed) = (it.damage.damaged(), it.needed());
                 it.damage.forget(|file| damaged.contains_key(&file) && !needed.contains(&file));
@@ -140,12 +166,7 @@ impl Scrubber {
             Ok(()) => it.damage.forget(|damaged| was_damaged && damaged == file),
             // It may have been removed meanwhile.
             Err(_) if !it.needed().contains(&file) => {}
-            Err(error) if error.is_loss() => {
-                if let DataFile::Segment(number) = file {
-                    it.segments.retire(number);
-                }
-                it.damage.add(file, &error);
-            }
+            Err(error) if error.is_loss() => it.damage.add(file, &error),
             Err(error) => tracing::warn!("cannot verify a file: {}", Chain(&error)),
         })
         .await;

@@ -1,5 +1,7 @@
 //! Rereads the segments of an open log. Damage that is found then can be purged, whereas a start has to refuse it.
 
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,6 +38,18 @@ impl Segments {
     /// The segments that the next start would read.
     pub fn numbers(&self) -> Vec<u64> {
         self.0.index.lock().segment_numbers()
+    }
+
+    /// Those whose files are not found. They may also have just been purged. Blocks.
+    pub fn deleted(&self) -> Vec<u64> {
+        let mut numbers = self.numbers();
+        let names = match self.0.disk.list(&self.0.dir) {
+            Ok(names) => BTreeSet::from_iter(names),
+            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
+            Err(_) => return Vec::new(),
+        };
+        numbers.retain(|number| !names.contains(&segment::name(*number)));
+        numbers
     }
 
     /// The sequence of the first record that may not be written yet.
