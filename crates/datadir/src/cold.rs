@@ -208,7 +208,10 @@ impl ColdRuns {
     fn or_end<T>(&self, result: Result<T, StorageError>) -> T {
         result.unwrap_or_else(|error| {
             self.damage().inspect(|damage| damage.restart_after(&error));
-            tracing::error!("cannot read a job from disk, aborting: {}", Chain(&error));
+            tracing::error!(
+                "cannot read a job from disk, aborting: {}. See docs/DAMAGE.md",
+                Chain(&error)
+            );
             beanpole_system::stderr::abort();
         })
     }
@@ -310,8 +313,19 @@ impl ColdJobs for ColdRuns {
         self.read_body(Some(job), at)
     }
 
-    fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
-        self.or_end(self.read(|runs| runs.set.body_range(&pointer(at), range)))
+    fn inspect_body(&self, at: ColdBody, range: Range<usize>) -> Option<Bytes> {
+        let is_whole = range.len() == at.length as usize;
+        let read = self.read(|runs| match is_whole {
+            true => runs.set.body(&pointer(at)),
+            false => runs.set.body_range(&pointer(at), range),
+        });
+        match read {
+            Err(error) if error.is_loss() => {
+                self.suspect(&error);
+                None
+            }
+            read => Some(self.or_end(read)),
+        }
     }
 
     fn let_go(&mut self, at: ColdBody) {

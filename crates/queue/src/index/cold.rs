@@ -218,11 +218,19 @@ impl Queue {
 
     /// Reads the part of `range` that is within a body. Unlike [`Self::body`], it does not detect damage on the disk.
     pub fn body_range(&self, body: &Body, range: Range<usize>) -> Bytes {
-        let end = range.end.min(usize::try_from(body.length()).unwrap_or(usize::MAX));
-        let range = range.start.min(end)..end;
+        let range = within(body, range);
         match body {
             Body::Here(bytes) => bytes.slice(range),
             Body::Cold(at) => self.cold.body_range(*at, range),
+        }
+    }
+
+    /// Reads the part of `range` that is within a body, for an operator. See [`ColdJobs::inspect_body`].
+    pub fn inspect_body(&self, body: &Body, range: Range<usize>) -> Option<Bytes> {
+        let range = within(body, range);
+        match body {
+            Body::Here(bytes) => Some(bytes.slice(range)),
+            Body::Cold(at) => self.cold.inspect_body(*at, range),
         }
     }
 
@@ -240,4 +248,9 @@ impl Queue {
     pub fn renew_read_budget(&self) {
         self.cold.renew_budget();
     }
+}
+
+fn within(body: &Body, range: Range<usize>) -> Range<usize> {
+    let end = range.end.min(usize::try_from(body.length()).unwrap_or(usize::MAX));
+    range.start.min(end)..end
 }

@@ -305,7 +305,7 @@ impl JobWalk {
             && self.failed.as_ref().is_none_or(|failed| failed.selects(queue, job));
         let Some(text) = self.contains.as_ref().filter(|_| is_meant) else { return is_meant };
         *searched_bytes += job.body.length() * text.passes();
-        text.find(&queue.body(&job.body)).is_some()
+        queue.inspect_body(&job.body, 0..usize::MAX).is_some_and(|body| text.find(&body).is_some())
     }
 }
 

@@ -94,6 +94,12 @@ pub trait ColdJobs: Debug + Send + Sync {
         self.body(at).slice(range)
     }
 
+    /// Like [`Self::body_range`], for a reader that can do without the body: `None` if it is damaged. A range of the
+    /// whole body is verified.
+    fn inspect_body(&self, at: ColdBody, range: Range<usize>) -> Option<Bytes> {
+        Some(self.body_range(at, range))
+    }
+
     /// Drops the body of a job that has ended.
     fn let_go(&mut self, at: ColdBody);
 

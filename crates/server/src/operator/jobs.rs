@@ -197,24 +197,31 @@ impl Operator {
     pub(super) async fn job(&self, request: JobRequest, visible: &Visible) -> Reply {
         let details = |queue: &Queue, now| {
             let id = JobId(request.id);
-            let job = queue.find_job(id)?;
+            let missing = || Reply::refused(format!("there is no job {}", request.id));
+            let Some(job) = queue.find_job(id) else { return missing() };
             let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
             // The first piece verifies the checksum of the whole body for the later ones.
-            let head = if offset == 0 { queue.body(job.body()) } else { head_of(queue, &job) };
+            let head = head_of(queue, &job, offset == 0);
+            let status = job_status(queue, (id, &job), head.as_deref().unwrap_or_default(), now);
+            if !visible.has(&status.tube) {
+                return missing();
+            }
             let piece = offset..offset.saturating_add(JOB_BODY_PIECE_BYTES_MAX);
+            let Some(piece) = head.and_then(|_| queue.inspect_body(job.body(), piece)) else {
+                return Reply::refused(format!(
+                    "the body of job {} is damaged on this member: see `beanpole cluster status`",
+                    request.id
+                ));
+            };
             let holder = queue.holder(&job);
-            Some(JobDetails {
-                job: job_status(queue, (id, &job), &head, now),
+            Reply::Job(Box::new(JobDetails {
+                job: status,
                 holder: holder.and_then(|id| Some(self.worker_name(id, &queue.worker(id)?))),
                 is_overdue: job.is_overdue(),
-                body: JobBody(queue.body_range(job.body(), piece).to_vec()),
-            })
+                body: JobBody(piece.to_vec()),
+            }))
         };
-        let details = self.member.read_jobs(details).await;
-        match details.filter(|it| visible.has(&it.job.tube)) {
-            Some(details) => Reply::Job(Box::new(details)),
-            None => Reply::refused(format!("there is no job {}", request.id)),
-        }
+        self.member.read_jobs(details).await
     }
 }
 
@@ -239,7 +246,8 @@ fn next_statuses(
         && let Some(id) = ids.next()
     {
         let Some(job) = queue.find_job(id) else { continue };
-        let body = if searched.is_some() { queue.body(job.body()) } else { head_of(queue, &job) };
+        // A damaged job is listed without its body, so that it can be found and deleted.
+        let body = head_of(queue, &job, searched.is_some()).unwrap_or_default();
         let status = job_status(queue, (id, &job), &body, now);
         read += FOUND_BYTES + body.len();
         jobs.push(JobStatus {
@@ -250,12 +258,11 @@ fn next_statuses(
     jobs
 }
 
-/// As much of a body as [`job_status`] needs.
-fn head_of(queue: &Queue, job: &Job) -> Bytes {
-    match job.body().length() <= PARSED_BODY_BYTES_MAX as u64 {
-        true => queue.body(job.body()),
-        false => queue.body_range(job.body(), 0..JOB_START_BYTES_MAX),
-    }
+/// As much of a body as [`job_status`] needs, or all of it if `is_whole`. `None` if it is damaged.
+fn head_of(queue: &Queue, job: &Job, is_whole: bool) -> Option<Bytes> {
+    let is_parsed = job.body().length() <= PARSED_BODY_BYTES_MAX as u64;
+    let end = if is_whole || is_parsed { usize::MAX } else { JOB_START_BYTES_MAX };
+    queue.inspect_body(job.body(), 0..end)
 }
 
 /// How a job is. `body` is its whole body, or [`head_of`] it.
