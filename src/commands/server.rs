@@ -205,10 +205,18 @@ pub(super) fn server_failed(error: &RunError) -> ExitCode {
         true => {
             ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R USER: DIR`"
         }
+        false if is_damage(error) => {
+            ". Keep this data directory. Replace a member while the others have a quorum. Otherwise, salvage the jobs \
+             with `beanpole recover --from DIR --to NEW`, which also finds those that a backup lacks. See docs/DAMAGE.md"
+        }
         false => "",
     };
     tracing::error!(target: "beanpole", "{text}{fix}");
     ExitCode::from(status)
+}
+
+fn is_damage(error: &RunError) -> bool {
+    matches!(error, RunError::Start(beanpole_raft::StartError::Open(cause)) if cause.is_damage())
 }
 
 /// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.

@@ -67,3 +67,18 @@ fn pasted_commands_make_a_single_server_a_declared_member_and_back_it_up() {
     terminal.paste(&terminal.fix(LOCAL, "beanpole backup").replace("DIR", "copy"), &[]);
     terminal.expect_gone("(backup)");
 }
+
+#[test]
+fn a_server_that_cannot_start_names_the_salvage() {
+    let terminal = Terminal::new();
+    let serve = format!("beanpole -l unix:socket {LOCAL}");
+    let mut server = start(&terminal.host, &serve, READY);
+    terminal.fill();
+    let before = terminal.queue(LOCAL);
+    server.kill();
+    std::fs::write(terminal.host.path("it's mine/identity"), [0; 64]).unwrap();
+    let salvage = terminal.advised(&serve, "beanpole recover");
+    terminal.run(&salvage.replace("DIR", r#""it's mine""#));
+    let _salvaged = terminal.host.serve("-l unix:socket -b NEW", READY);
+    assert_eq!(terminal.queue("-b NEW"), before);
+}

@@ -100,7 +100,9 @@ fn status_text(status: &ClusterStatus) -> String {
         None => format!("no leader known to member {this_member};"),
     };
     let jobs = or_unknown(status.jobs);
-    let level = status.level.map_or_else(String::new, |level| format!(", level {level}"));
+    // The level is in the log too, so it is not known while the jobs are not.
+    let level =
+        status.jobs.and(status.level).map_or_else(String::new, |level| format!(", level {level}"));
     let mut text = format!(
         "cluster {cluster}, member {this_member}: {phase}\n{leader} term {term}, jobs {jobs}{level}\n"
     );

@@ -95,6 +95,12 @@ impl OpenError {
         matches!(self, Self::Storage(error) if error.part == Part::Log && error.is_loss())
     }
 
+    /// True if any file is damaged or lost.
+    pub fn is_damage(&self) -> bool {
+        let is_any_file = matches!(self, Self::Storage(error) if error.is_damage());
+        is_any_file || self.is_repairable() || self.is_damaged_log()
+    }
+
     /// True if the directory is at fault, so that another start would fail in the same way.
     pub fn is_about_the_directory(&self) -> bool {
         !self.is_for_room() && !self.is_for_resources() && !self.is_disk_outage()

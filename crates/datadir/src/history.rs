@@ -92,6 +92,9 @@ impl History {
             Ok(database)
         };
         let database = open().or_else(|error: HistoryError| {
+            if matches!(&error, HistoryError::Database(sled::Error::Io(cause)) if beanpole_system::disk::is_full(cause)) {
+                return Err(error);
+            }
             tracing::warn!(dir = %dir.display(), %error, "the history is damaged: starting a new one");
             disk.remove_dir_all(&dir)?;
             open()

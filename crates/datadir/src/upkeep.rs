@@ -28,6 +28,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait after a failed checkpoint, and between two checkpoints on a full disk.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// The least time between two lines about failed checkpoints. The status has the latest failure.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
 /// How often to check whether a log that waits for space has got some.
 const STALL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -117,6 +120,7 @@ async fn keep_log_short<H: Host>(
     checkpointer.ask_for_reserve().await;
     let mut reading = space.read().await;
     let mut pause = Duration::ZERO;
+    let mut quiet_until = Duration::ZERO;
     loop {
         rest(&space, std::mem::take(&mut pause)).await;
         if space.is_short() || reading.is_outdated(space.left_bytes(), since_boot()) {
@@ -149,7 +153,10 @@ async fn keep_log_short<H: Host>(
                 host.checkpoint_made(purge).await;
             }
             Err(error) => {
-                tracing::error!("no checkpoint could be made: {}", Chain(&error));
+                if since_boot() >= quiet_until {
+                    quiet_until = since_boot() + FAILURE_LOG_INTERVAL;
+                    tracing::error!("no checkpoint could be made: {}", Chain(&error));
+                }
                 *state.checkpoint_failure.lock() = Some(Chain(&error).to_string());
                 let checkpoint = newest.map(DataFile::Checkpoint);
                 checkpointer.cold.restore_folders(checkpoint).await;

@@ -11,9 +11,9 @@ use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const LAST_RESORT: &str = "if an unreadable job keeps blocking the workers, stop them and their agents, and give it up with \
-                           `beanpole tube clear --id ID`. The last resort is `beanpole recover --from DIR --to NEW`, or a \
-                           backup. See docs/DAMAGE.md";
+const LAST_RESORT: &str = "if this message names a job that keeps blocking the workers, stop them and their agents, and give it \
+                           up with `beanpole tube clear --id ID`. If no server stays up, salvage the jobs with `beanpole \
+                           recover --from DIR --to NEW`, or restore a backup. See docs/DAMAGE.md";
 
 #[derive(Default)]
 pub(crate) struct RepairState {
@@ -70,8 +70,8 @@ impl Obstacle {
             Self::Embedded | Self::RolledBack => replace,
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
-                "if the others are only older than 0.6.0, {replace}. If all are damaged, delete no data directory, and let \
-                 the workers go on, because each member may have jobs that the others lack. But {LAST_RESORT}"
+                "delete no data directory if all are damaged, because each member may have jobs that the others lack. While \
+                 they run, let the workers go on. But {LAST_RESORT}. If the others are intact, but older than 0.6.0, {replace}"
             ),
             Self::NoAnswer(_) => {
                 "start the other members, or check their logs. The repair then continues".to_owned()
@@ -114,7 +114,7 @@ pub(super) fn problems(
     let of_disk = (damage.incidents() >= REPAIRS_MAX).then(|| {
         let text = format!("the disk of member {member} has damaged files at least {REPAIRS_MAX} times within a week, so further damage is not repaired");
         let fix = match damage.peers().is_empty() {
-            true => "stop it, and move its data directory to another disk".to_owned(),
+            true => "stop it, move its data directory to another disk, and delete the file `integrity` in it, which counts the damage".to_owned(),
             false => Obstacle::FailingDisk.fix(member, setup),
         };
         ProblemKind::DiskFailing.found(text, &fix)

@@ -95,7 +95,7 @@ impl Scarcity {
                 available = reading.available,
                 halvings_after_crashes = allowance.halvings(),
                 "jobs get less memory than the budget allows, because little is free or recent starts have \
-                 crashed: more of them are kept only on disk. Free memory on this host, or lower --memory"
+                 crashed: more of them are kept only on disk. Free or add memory on this host"
             ),
             (true, false) => {
                 tracing::info!(target: "beanpole", "jobs are no longer short of memory")

@@ -34,7 +34,9 @@ const EXAMINATION_ROUNDS: u32 = 12;
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNC_ROUNDS: u32 = 60;
 
-const FULL_FIX: &str = "free disk space, enlarge the volume, or delete jobs";
+const FULL_FIX: &str =
+    "free disk space outside of its data directory, enlarge the volume, or let workers finish jobs";
+const BLOCKED_FIX: &str = "free disk space outside of its data directory, or enlarge the volume. Deleting jobs does not help while its log is blocked";
 const SNAPSHOT_FIX: &str =
     "free disk space, or empty its data directory and replace it while the others have a quorum";
 const SLOW_FIX: &str =
@@ -191,7 +193,8 @@ impl Cluster {
         }
         if health == DiskHealth::Full || !self.store.gauges.has_room() {
             let text = format!("the disk of member {member} is full, so it refuses puts");
-            return Some(ProblemKind::DiskFull.found(text, FULL_FIX));
+            let fix = if health == DiskHealth::Full { BLOCKED_FIX } else { FULL_FIX };
+            return Some(ProblemKind::DiskFull.found(text, fix));
         }
         let totals = self.sync_totals();
         let mean = self.known.lock().syncs.mean_if_often_slow(totals).unwrap_or_default();

@@ -132,7 +132,8 @@ impl Cluster {
             setup: None,
             advisories: Vec::new(),
             problems: None,
-            jobs: Some(jobs),
+            // A member replays its log only once it has a leader, and would look empty until then.
+            jobs: (leader.is_some() || self.replica.is_open()).then_some(jobs),
             applied: applied.map(|index| AppliedStatus { index, digest: format!("{digest:016x}") }),
             level: Some(self.level().0),
             level_held_back_by,
