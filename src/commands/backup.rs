@@ -99,7 +99,13 @@ impl Arguments {
             ));
         }
         let local = LocalArguments { config: self.config, data_dir: self.data_dir };
-        let member = self.remote.target(&local)?.member();
+        let target = self.remote.target(&local)?;
+        if target.is_unnamed_trial(&local) {
+            return Err(usage(
+                "no backup was made, because old jobs would pass for the newest: stop the trial, or pass --profile or --data-dir",
+            ));
+        }
+        let member = target.member();
         report(
             backup::back_up_and_prune(&member, (&to, self.keep), self.stale, &mut out),
             self.json,

@@ -142,7 +142,13 @@ impl RemoteArguments {
     /// Like [`Self::find_target`], but it is a usage error if there is none.
     fn required_target(&self, local: &LocalArguments) -> Step<Target> {
         let found = self.find_target(local).map_err(exit::usage)?;
-        found.ok_or_else(|| exit::usage(CommandError::NoDirectory))
+        let target = found.ok_or_else(|| exit::usage(CommandError::NoDirectory))?;
+        if target.is_unnamed_trial(local) {
+            exit::say_now(
+                "warning: a trial restore runs on this host, and is used instead of your cluster",
+            );
+        }
+        Ok(target)
     }
 
     /// The client ports of [`Self::target`], and the way to send it an operator's requests.
@@ -294,6 +300,15 @@ impl RemoteArguments {
 }
 
 impl Target {
+    /// Whether this is a trial restore that no option has named, on a host that also has a real cluster.
+    pub(super) fn is_unnamed_trial(&self, local: &LocalArguments) -> bool {
+        let is_trial = matches!(self, Self::Local { data_dir } if Layout::is_trial(data_dir));
+        let is_named = local.names_member() || variable("DATA_DIR").is_some();
+        let has_cluster =
+            || has_default_profile() || Layout::has_credentials(&Service::MEMBER.dir());
+        is_trial && !is_named && has_cluster()
+    }
+
     /// The transport for an operator's requests.
     pub(super) fn member(&self) -> AtMember {
         let route =

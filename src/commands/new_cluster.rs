@@ -30,6 +30,7 @@ impl NewCluster {
     /// Runs a trial. Its recovery key is not shown, because it could be mistaken for the real one.
     pub(super) fn start_trial(self, is_json: bool, bug: Option<Bug>) -> Step {
         let Self { host, outcome: Outcome { text, json }, .. } = self;
+        host.layout().mark_trial().map_err(setup_failed)?;
         say_now(&text);
         let finish = move |host: HostLock, layout: &Layout| {
             drop(host);

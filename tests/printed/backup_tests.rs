@@ -109,3 +109,33 @@ fn begin_backup_as_0_5(host: &Machine, member: &Machine) {
     let replies = Runtime::new().and_then(|it| it.block_on(exchange)).expect("the member answers");
     assert!(replies.contains("is_confirmed"), "{replies}");
 }
+
+#[test]
+fn damaged_key_files_do_not_get_into_a_backup() {
+    let (member, _server) = Machine::created("");
+    let has_problem = || member.output("cluster status").contains("damaged key files");
+    for name in ["secret", "ca.key", "ca.pem"] {
+        let path = member.data().join("credentials").join(name);
+        let intact = std::fs::read(&path).unwrap();
+        std::fs::write(&path, "").unwrap();
+        assert!(member.output("backup --to nightly/").contains("contains no keys"), "{name}");
+        assert!(has_problem(), "{name}");
+        std::fs::write(&path, intact).unwrap();
+        assert!(member.output("backup --to nightly/").contains("beanpole-recovery-"), "{name}");
+        assert!(!has_problem(), "{name}");
+    }
+}
+
+#[test]
+fn the_nightly_backup_does_not_copy_a_trial_restore() {
+    let (member, _server) = Machine::created("");
+    let host = member.log_in("--backup nightly");
+    host.output("backup --to nightly/ --keep 7");
+    let restore = host.on_loopback("restore --trial --newest --from nightly");
+    let _trial = host.serve(&restore, "The trial is running");
+    member.output("tube put mail text");
+    let refused = host.run("backup --to nightly/ --keep 7");
+    assert!(refused.code == Some(5) && refused.stderr.contains("trial restore"), "{refused:?}");
+    assert!(host.run("tube list").stderr.contains("trial restore"));
+    assert_eq!(host.json("backup --to nightly/ --keep 7 --profile default")["jobs"], 1);
+}

@@ -24,6 +24,9 @@ const PACKAGED_VARIABLES: &str = "/etc/beanpole/member.env";
 /// The directory of a member's keys, in its data directory: the service may write nowhere else.
 const CREDENTIALS: &str = KeyFiles::DIRECTORY;
 
+/// Among the credentials: marks the result of `restore --trial`.
+const TRIAL: &str = "trial";
+
 /// How long a started unit is watched. The pause is shorter than its `RestartSec`, so that no exit is missed.
 const START_LOOKS: u32 = 6;
 const START_LOOK_PAUSE: Duration = Duration::from_millis(250);
@@ -250,6 +253,20 @@ impl Layout {
     /// Whether `create` or `join` has set up the member with this data directory.
     pub fn has_credentials(data_dir: &Path) -> bool {
         data_dir.join(CREDENTIALS).exists()
+    }
+
+    /// Marks the member as a trial restore.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be written.
+    pub fn mark_trial(&self) -> Result<(), SetupError> {
+        self.credentials().write(TRIAL, "")
+    }
+
+    /// Whether the member with this data directory is a trial restore.
+    pub fn is_trial(data_dir: &Path) -> bool {
+        data_dir.join(CREDENTIALS).join(TRIAL).exists()
     }
 
     /// Adds settings to the configuration file. A key of the table `[cluster]` begins with `cluster.`.

@@ -48,7 +48,8 @@ impl DataFile {
         Self::named(error.path.file_name()?.to_str()?).filter(|_| error.is_loss())
     }
 
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    /// The checkpoint or run file with this name.
+    pub fn named(name: &str) -> Option<Self> {
         match name.split_once('-')? {
             ("checkpoint", index) => index.parse().ok().map(Self::Checkpoint),
             ("run", uid) => u128::from_str_radix(uid, 16).ok().map(Self::Run),

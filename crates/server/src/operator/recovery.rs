@@ -2,12 +2,13 @@
 //! recovery has superseded this cluster.
 
 use super::state::Operator;
+use crate::Enrolment;
 use beanpole_protocol::admin::{
     AccessReply, Problem, ProblemKind, Reply, Request, SealedKeys, SecretText, Setup,
 };
 use beanpole_raft::Refusal;
 use beanpole_system::task;
-use beanpole_tls::{KeyFiles, fingerprint};
+use beanpole_tls::{KeyFiles, RecoveryKey, fingerprint};
 
 const SUPERSEDED: &str = "this cluster was superseded by a restore or recovery";
 
@@ -58,7 +59,7 @@ impl Operator {
     pub(super) fn key_files_problem(&self, member: u64) -> Option<Problem> {
         let text = || {
             format!(
-                "member {member} cannot read its key files, so its backups lack the keys, and it may not start again"
+                "member {member} has missing or damaged key files, so its backups lack the keys, and it may not start again"
             )
         };
         let fix = "put back `secret`, `ca.key` and `ca.pem` in `credentials` in its data directory, or copy them from \
@@ -110,9 +111,23 @@ impl Operator {
         let read =
             task::blocking(move || KeyFiles::read_with_tokens(&dir, tokens.as_deref())).await;
         let files = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-        Ok(match self.keyring {
-            Some(_) => files,
-            None => files.map(|it| it.with_secret(&enrolment.secret.0)),
-        })
+        let Some(keyring) = &self.keyring else {
+            return Ok(files.map(|it| it.with_secret(&enrolment.secret.0)));
+        };
+        // A rotation replaces the files one by one.
+        let state = keyring.state();
+        match files {
+            Some(files) if state.pending.is_none() && !are_in_use(&files, &state.installed) => {
+                Err("this member's key files are damaged: they differ from the keys that it uses"
+                    .to_owned())
+            }
+            files => Ok(files),
+        }
     }
+}
+
+/// The recovery key follows from the files, so nobody could open a backup with damaged ones.
+fn are_in_use(files: &KeyFiles, used: &Enrolment) -> bool {
+    let key = RecoveryKey::derive(used.issuer.key(), &used.secret.0);
+    files.recovery_key().id() == key.id() && files.ca().contains(used.issuer.certificate().trim())
 }

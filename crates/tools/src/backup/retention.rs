@@ -16,6 +16,7 @@ use super::make::wall_ms;
 use super::note::{self, BackupNote};
 use super::saving::{is_tar_name, parent};
 use beanpole_admin::table::utc;
+use beanpole_datadir::DataFile;
 use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
 
 /// How many names are tried for backups that begin within one second.
@@ -114,9 +115,12 @@ fn is_abandoned(path: &Path, is_in_series: bool) -> bool {
             && !path.join(NOTE).exists()
             && PARTS.iter().any(|part| path.join(part).exists());
     // Up to 0.5.0, a backup that failed its verification lost only its note.
-    let has_only_parts = |names: Vec<String>| {
-        !names.is_empty() && names.iter().all(|it| PARTS.contains(&it.as_str()))
+    let is_data_file = |name: &String| DataFile::named(name).is_some();
+    let is_part = |name: &String| {
+        PARTS.contains(&name.as_str())
+            && RealDisk.list(&path.join(name)).is_ok_and(|files| files.iter().all(is_data_file))
     };
+    let has_only_parts = |names: Vec<String>| !names.is_empty() && names.iter().all(is_part);
     let is_unverified = is_in_series && RealDisk.list(path).is_ok_and(has_only_parts);
     let is_old = modified(path).is_some_and(|it| it + ABANDONED_SECONDS < wall_ms() / 1000);
     (is_draft || is_unverified) && is_old && !path.is_symlink()
