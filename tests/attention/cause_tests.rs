@@ -173,3 +173,17 @@ fn a_run_file_that_cannot_be_written_is_a_problem() {
     fs::remove_file(&runs).unwrap();
     wait_until("it has ended", PATIENCE, || !is_listed());
 }
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn cron_learns_of_a_worker_that_hangs_in_its_job() {
+    let (member, _server) = Machine::created("");
+    member.output("tube set * overrun=1h");
+    let mut worker = Client::unix(&member.data().join("client.sock")).unwrap();
+    worker.put("0 0 1", b"x").unwrap();
+    worker.expect_prefix("reserve", "RESERVED");
+    until(member.port + 80, "overdue", true);
+    assert!(member.run("cluster status --fail-on advice").stdout.contains("after their TTR"));
+    worker.expect("delete 1", "DELETED");
+    until(member.port + 80, "overdue", false);
+}

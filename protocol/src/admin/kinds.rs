@@ -106,6 +106,8 @@ kinds! {
         FailedJobs = "failed-jobs",
         /// Jobs wait in a tube from which no worker takes any.
         NoWorkers = "no-workers",
+        /// Jobs keep running after their TTR.
+        Overdue = "overdue",
         /// A member has less memory for jobs than its budget allows.
         LowMemory = "low-memory",
         /// A member's disk is nearly full.

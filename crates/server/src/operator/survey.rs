@@ -18,6 +18,9 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// A member lags if it was behind in so many surveys in a row.
 const LAGGING_SURVEYS: u32 = 5;
 
+/// Overdue jobs are reported if there were some in so many surveys in a row. The alert takes about as long.
+const OVERDUE_SURVEYS: u32 = 7;
+
 /// A dismissal ends if its advice did not apply in so many surveys in a row.
 const UNNEEDED_SURVEYS: u32 = 3;
 
@@ -36,6 +39,7 @@ impl Operator {
         let mut behind = BTreeMap::<u64, u32>::new();
         let mut unneeded = BTreeMap::<&str, u32>::new();
         let mut neglected = BTreeSet::new();
+        let mut overdue_surveys: u32 = 0;
         loop {
             sleep(INTERVAL).await;
             let members = self.member.local_status().members.into_iter().filter(is_behind);
@@ -43,9 +47,14 @@ impl Operator {
             // One look could fall between two jobs of a busy worker.
             let neglected_before = std::mem::replace(&mut neglected, self.neglected_tubes().await);
             let unknown_zone = self.unknown_zone().await;
+            overdue_surveys = match self.member.read(|queue, _| queue.overdue_jobs()) {
+                0 => 0,
+                _ => overdue_surveys.saturating_add(1),
+            };
             {
                 let mut survey = self.survey.lock();
                 survey.has_neglected_tube = !neglected.is_disjoint(&neglected_before);
+                survey.has_overdue_jobs = overdue_surveys >= OVERDUE_SURVEYS;
                 (survey.unknown_zone, survey.lagging) = (unknown_zone, lagging);
             }
             self.look_for_key_files().await;

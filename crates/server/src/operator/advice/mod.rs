@@ -28,7 +28,7 @@ use beanpole_tls::fingerprint;
 /// A fleet's invitation is reported this long before it expires, seconds.
 const FLEET_NOTICE: u64 = 7 * 86_400;
 
-/// The advice whose next occurrence is news, although it has the same names. Failed jobs, refusals and missing workers
+/// The advice whose next occurrence is news, although it has the same names. Failed and overdue jobs, refusals and missing workers
 /// come and go by design where they are dismissed.
 const EPISODIC: [AdviceKind; 7] = [
     AdviceKind::FleetInvitation,
@@ -228,6 +228,7 @@ impl Operator {
         // 0.4.0 did not note its rotations, and nothing notes a change of keys by hand.
         let has_unnoted_rotation = self.notes.get(ROTATED).is_none() && self.was_rotated();
         let has_neglected_tube = self.survey.lock().has_neglected_tube;
+        let has_overdue_jobs = self.survey.lock().has_overdue_jobs;
         Facts {
             setup: self.setup,
             voters: (!self.settings.is_empty()).then_some(voters),
@@ -244,6 +245,7 @@ impl Operator {
             transfers: status.transfers.clone(),
             failed_jobs: self.member.read(failed_jobs),
             has_neglected_tube,
+            has_overdue_jobs,
             findings,
         }
     }

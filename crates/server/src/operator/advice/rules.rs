@@ -36,6 +36,7 @@ pub(super) struct Facts {
     pub(super) transfers: Vec<TransferStatus>,
     pub(super) failed_jobs: u64,
     pub(super) has_neglected_tube: bool,
+    pub(super) has_overdue_jobs: bool,
     /// By member.
     pub(super) findings: BTreeMap<u64, Findings>,
 }
@@ -92,6 +93,7 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         transfer,
         failed_jobs,
         no_workers,
+        overdue,
         low_memory,
         low_disk,
         draining,
@@ -279,6 +281,12 @@ fn no_workers(facts: &Facts) -> Option<Advice> {
     advice(AdviceKind::NoWorkers, "", text, fix).filter(|_| facts.has_neglected_tube)
 }
 
+fn overdue(facts: &Facts) -> Option<Advice> {
+    let text = "jobs keep running after their TTR";
+    let fix = "find them with `beanpole tube workers`. Check the database and other services that they use, before you add workers";
+    advice(AdviceKind::Overdue, "", text, fix).filter(|_| facts.has_overdue_jobs)
+}
+
 fn low_memory(facts: &Facts) -> Option<Advice> {
     let text = "jobs get less memory than the budget allows, so more of them are kept only on disk";
     let fix = "free or add memory there, or lower `memory`. If the member has just crashed, its memory grows back within minutes";
@@ -377,6 +385,7 @@ mod tests {
                 transfers: vec![serde_json::from_str(transfer).unwrap()],
                 failed_jobs: 1,
                 has_neglected_tube: true,
+                has_overdue_jobs: true,
                 findings: [(2, Findings { risks, ..Findings::default() })].into(),
             });
             assert_eq!(all.iter().map(|it| &it.shown.kind).collect::<Vec<_>>(), AdviceKind::NAMES);
