@@ -27,9 +27,10 @@ pub(super) fn announce(
         json["command"] = command.into();
         return print(&format!("{json}\n"));
     }
+    let noun = if role == Role::Member { "member" } else { "host" };
     let hosts = match uses {
-        Some(1) => "the new host".to_owned(),
-        Some(uses) => format!("up to {uses} new hosts"),
+        Some(1) => format!("the new {noun}"),
+        Some(uses) => format!("up to {uses} new {noun}s"),
         None => "each new host of the fleet".to_owned(),
     };
     let own = if role == Role::Member {

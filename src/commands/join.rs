@@ -55,7 +55,8 @@ impl Arguments {
 
     fn prepare(self) -> Result<Prepared, SetupError> {
         let token = JoinToken::read(&self.token, Role::Member)?;
-        let (host, address) = self.member.place(self.config, self.data_dir)?;
+        let (host, address) =
+            self.member.place(self.config, self.data_dir, self.replace.is_some())?;
         let (layout, mut choices) = (host.layout(), Choices::default());
         (choices.replaced, choices.is_fresh, choices.is_forced) =
             (self.replace, self.fresh, self.force);

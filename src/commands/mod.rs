@@ -39,6 +39,7 @@ mod point;
 mod preflight;
 #[cfg(test)]
 mod printed_tests;
+mod question;
 mod recover;
 mod restore;
 pub(crate) mod server;

@@ -28,9 +28,10 @@ pub(super) struct MemberArguments {
     #[arg(long, value_name = "HOST")]
     address: String,
 
-    /// The base port: TLS clients use the next one, metrics the 80th after it, and members the 90th
-    #[arg(long, value_name = "PORT", default_value_t = PORT_DEFAULT)]
-    port: u16,
+    /// The base port: TLS clients use the next one, metrics the 80th after it, and members the 90th (default: 11300, or
+    /// this host's previous one for `join --replace`)
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
 
     /// Run the server in this process, even if the systemd unit is installed
     #[arg(long)]
@@ -49,14 +50,16 @@ pub(super) struct Prepared {
 }
 
 impl MemberArguments {
-    /// Locks the member's files, and returns its address.
+    /// Locks the member's files, and returns its address. With `keeps_port`, the configured port is the default.
     pub(super) fn place(
         &self,
         config: Option<PathBuf>,
         data_dir: Option<PathBuf>,
+        keeps_port: bool,
     ) -> Result<(HostLock, MemberAddress), SetupError> {
-        let address = MemberAddress::new(&self.address, self.port)?;
         let layout = Layout::choose(config, data_dir, self.foreground)?;
+        let port = self.port.or(layout.base_port().filter(|_| keeps_port));
+        let address = MemberAddress::new(&self.address, port.unwrap_or(PORT_DEFAULT))?;
         self.check(&layout)?;
         confirm_member(&layout, self.foreground)?;
         if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {

@@ -2,6 +2,7 @@
 
 use clap::ArgMatches;
 
+use super::connection::variable;
 use beanpole_system::shell;
 
 /// The commands whose messages are about the cluster that their options name.
@@ -9,28 +10,48 @@ const COMMANDS: [&str; 10] =
     ["cluster", "tube", "token", "top", "console", "backup", "join", "restore", "move", "import"];
 
 const LOCAL: [&str; 2] = ["data_dir", "config"];
-const REMOTE: [&str; 6] =
-    ["server", "profile", "token_file", "tls_ca", "tls_certificate", "tls_key"];
 
-/// Passes on the options that were typed. Variables are left to the shell.
+/// The credentials of a remote cluster that has no profile.
+const FILES: [&str; 4] = ["token_file", "tls_ca", "tls_certificate", "tls_key"];
+
+/// Passes on the options and the variables that name the cluster, with the precedence that they have in `connection`.
+/// A variable may have been set for this command alone.
 pub(super) fn remember_connection(line: &ArgMatches) {
-    let Some((name, typed)) = line.subcommand().filter(|it| COMMANDS.contains(&it.0)) else {
+    let Some((name, matches)) = line.subcommand().filter(|it| COMMANDS.contains(&it.0)) else {
         return;
     };
-    let option = |id: &str| {
-        let values = Vec::from_iter(typed.try_get_raw(id).ok()??.map(|it| it.to_string_lossy()));
-        let flag = id.replace('_', "-");
-        (!values.is_empty()).then(|| format!("--{flag} {}", shell::word(values.join(","))))
+    let option =
+        |id: &str, value: &str| format!("--{} {}", id.replace('_', "-"), shell::word(value));
+    let typed = |id: &str| {
+        let values = Vec::from_iter(matches.try_get_raw(id).ok()??.map(|it| it.to_string_lossy()));
+        (!values.is_empty()).then(|| option(id, &values.join(",")))
     };
-    // The messages of a transfer are about its target, and the options may name its source.
-    let has_other_target = ["move", "import"].contains(&name) && option("to").is_some();
+    let inherited = |id: &str| Some(option(id, &variable(&id.to_uppercase())?.to_string_lossy()));
+    // The messages of a transfer are about its target, and a client address does not say how to manage that.
+    let has_other_target = ["move", "import"].contains(&name) && typed("to").is_some();
     if has_other_target {
-        return;
+        return shell::set_connection(option("profile", "TARGET"), true);
     }
-    let remote = Vec::from_iter(REMOTE.into_iter().filter_map(option));
-    match LOCAL.into_iter().find_map(option) {
-        Some(local) => shell::set_connection(local, false),
-        None if remote.is_empty() => {}
-        None => shell::set_connection(remote.join(" "), true),
+    if let Some(local) = LOCAL.into_iter().find_map(typed) {
+        return shell::set_connection(local, false);
     }
+    let server = typed("server").or(inherited("server").filter(|_| typed("profile").is_none()));
+    let profile =
+        typed("profile").or(inherited("profile").filter(|_| typed("token_file").is_none()));
+    let is_remote = (server.is_some() || profile.is_some()) && !acts_on_this_host(name, matches);
+    if is_remote {
+        let files = FILES.into_iter().filter_map(|id| typed(id).or_else(|| inherited(id)));
+        let credentials = profile.map_or_else(|| files.collect(), |it| vec![it]);
+        shell::set_connection([Vec::from_iter(server), credentials].concat().join(" "), true);
+    } else if let Some(local) = inherited("data_dir") {
+        shell::set_connection(local, false);
+    }
+}
+
+/// Such a command ignores the variables of a remote cluster.
+fn acts_on_this_host(name: &str, matches: &ArgMatches) -> bool {
+    matches!(
+        (name, matches.subcommand_name()),
+        ("join" | "restore", _) | ("cluster", Some("create" | "recover"))
+    )
 }

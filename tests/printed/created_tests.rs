@@ -16,6 +16,10 @@ fn a_pasted_command_changes_the_cluster_whose_message_named_it() {
         let rules = terminal.paste(&terminal.advised(&line, "beanpole tube set"), &["rules"]);
         assert!(rules.contains("max_jobs") && rules.contains("max_reserved"), "{rules}");
     }
+    for (variable, tube) in [(r#"DATA_DIR="it's mine""#, "d"), ("PROFILE='my staging'", "e")] {
+        let line = format!("export BEANPOLE_{variable}; beanpole tube set {tube} max_reserved=3");
+        terminal.paste(&terminal.advised(&line, "beanpole tube set"), &["rules"]);
+    }
     let backup =
         terminal.advised(&format!("beanpole top --once --every 1 {REMOTE}"), "beanpole backup");
     // The directory may have a longer series.
@@ -105,6 +109,37 @@ fn pasted_commands_add_replace_and_recover_the_members_of_a_created_cluster() {
     assert_eq!(terminal.queue(LOCAL), before);
     terminal.paste(&rotation(&removed), &["tokens"]);
     terminal.expect_gone("(removed-member)");
+}
+
+#[test]
+fn advice_for_a_reinstalled_host_neither_adds_a_member_nor_ends_a_fleet() {
+    let (member, _server) = Machine::created("");
+    let login = format!("login {}", member.invite("--admin alice"));
+    let (laptop, reinstalled) = (Machine::new(), Machine::new());
+    laptop.output(&login);
+    let used_up = reinstalled.run(&login).stderr;
+    assert!(
+        used_up.contains("--admin") && !used_up.contains("`beanpole cluster invite`"),
+        "{used_up}"
+    );
+
+    laptop.output("cluster invite --agent web --fleet --allow put=*");
+    let taken = member.run("cluster invite --admin alice").stderr;
+    assert!(taken.contains("use another name") && !taken.contains("token revoke"), "{taken}");
+
+    let replaced = laptop.run(&format!("login {}", member.invite("--backup nightly"))).stderr;
+    assert!(replaced.contains("has replaced your login as alice"), "{replaced}");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_member_that_is_replaced_on_its_own_host_keeps_its_ports() {
+    let ((first, _server), second, third) = (Machine::created(""), Machine::new(), Machine::new());
+    let _second = second.join(&first, "");
+    third.join(&first, "").kill();
+    let line = format!("join {} --address 127.0.0.1 --replace 3", first.invite(""));
+    let _fourth = third.serve(&line, "is member 4");
+    assert!(first.output("cluster status").contains(&format!("127.0.0.1:{}", third.port + 90)));
 }
 
 fn join(host: &Machine, command: &str) -> Process {

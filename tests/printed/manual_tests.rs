@@ -35,6 +35,10 @@ fn pasted_commands_work_on_a_single_server() {
     let paused = terminal.paste(&terminal.advised(&line, "beanpole tube pause"), &[]);
     assert!(paused.contains("1 tube is paused"), "{paused}");
 
+    source.output("tube put d;$(e) text -b data");
+    let by_address = line.replace(LOCAL, &format!("--to 127.0.0.1:{port}"));
+    assert!(terminal.advised(&by_address, "beanpole tube pause").ends_with("--profile TARGET"));
+
     terminal.paste(&terminal.fix(LOCAL, "beanpole backup").replace("DIR", "copy"), &[]);
     let before = terminal.queue(LOCAL);
     single.kill();

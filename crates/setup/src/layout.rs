@@ -79,7 +79,7 @@ impl Service {
                 let unit = self.0;
                 return Err(SetupError::Refused(format!(
                     "the unit {unit} has exited, for example because another program has its port: see `journalctl \
-                     -u {unit}`, and repeat this command"
+                     -u {unit}`, and repeat this command. The unit stays enabled, and takes its port as soon as that is free"
                 )));
             }
         }
@@ -222,6 +222,11 @@ impl Layout {
     pub fn is_moved(&self) -> bool {
         let named = configuration::data_dir(&self.config).ok().flatten();
         named.is_some_and(|it| it.canonicalize().ok() != self.data_dir.canonicalize().ok())
+    }
+
+    /// The `--port` with which its configuration file was written.
+    pub fn base_port(&self) -> Option<u16> {
+        configuration::base_port(&configuration::address(&self.config).ok()??)
     }
 
     /// Whether the member has not finished a key rotation.

@@ -13,7 +13,8 @@ const CONNECTING: [&str; 6] =
 const SELF_CONTAINED: [&str; 4] = [" -b ", " --data-dir ", " --offline", "cluster create"];
 
 /// A command that one of these follows is for another host, or the message says what it has done.
-const NOT_FOR_HERE: [&str; 4] = [" on a member", " on another", " on one of", " has "];
+const NOT_FOR_HERE: [&str; 5] =
+    [" on a member", " on that member", " on another", " on one of", " has "];
 
 static CONNECTION: OnceLock<Connection> = OnceLock::new();
 
@@ -77,6 +78,7 @@ mod tests {
         for marked in [
             "see `beanpole top@`, set `tokens`, and run `beanpole cluster rotate@` once",
             "`beanpole cluster invite` on another member, and `beanpole join TOKEN` here",
+            "stop it if `beanpole cluster check --agents` on that member succeeds",
             "`beanpole cluster recover`, or `beanpole cluster recovery-key@`",
             "`beanpole move --resume` has ended: `beanpole move --resume move-1@`",
             "`beanpole tube list -b trial`, `beanpole backup check`, and `beanpole top",

@@ -30,7 +30,7 @@ impl Arguments {
 
     fn prepare(self, connection: ConnectionArguments) -> Result<Prepared, SetupError> {
         let ConnectionArguments { local, json, .. } = connection;
-        let (host, address) = self.member.place(local.config, local.data_dir)?;
+        let (host, address) = self.member.place(local.config, local.data_dir, false)?;
         let life = self.certificate_life.unwrap_or(self.member.check(host.layout())?);
         let is_new = !Layout::has_credentials(&host.layout().data_dir);
         let must_start = block_on(host.create(&address, life))?.must_start;

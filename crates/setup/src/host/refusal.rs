@@ -117,7 +117,8 @@ impl Refusal {
                  {dir}/credentials/address instead"
             ),
             Self::HasJoined => format!(
-                "{dir} has joined a cluster: stop its server and move the directory away, or pass another --data-dir"
+                "nothing was changed, because {dir} has joined a cluster, so this host is already a member: see `beanpole cluster \
+                 status`. For a second cluster on this host, pass another --data-dir and --port"
             ),
             Self::NoCaKey => format!(
                 "{dir}/credentials has a CA, but not its key: copy ca.key from another member. If there is none, \

@@ -151,7 +151,7 @@ impl<'a> Draft<'a> {
         check_name(name)?;
         match self.entries.get(name) {
             Some(old) if old.hash == new.hash => return Ok(()),
-            Some(_) => return Err(taken(name)),
+            Some(_) => return Err(taken(self, name)),
             None => self.make_room(&new)?,
         }
         self.entries.insert(name.to_owned(), new);
@@ -312,11 +312,19 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn taken(name: &str) -> String {
+pub(super) fn taken(draft: &Draft<'_>, name: &str) -> String {
     let word = beanpole_system::shell::word(name);
+    let has_open_invitation = invitations(&draft.entries).any(|(_, it)| {
+        is_open(&it, draft.facts.now) && it.issuers.iter().any(|issuer| issuer == name)
+    });
+    let for_reinstalled = match has_open_invitation {
+        true => "use another name too. Revoking this token would cancel the open invitations that it has made, such as a fleet's".to_owned(),
+        false => format!(
+            "run `beanpole token revoke {word}`, which disconnects any host that still uses it, and repeat this command"
+        ),
+    };
     format!(
         "the token {name} already exists: to change its permissions, run `beanpole token set {word} --allow ..`. Another \
-         host needs another name. If its host was reinstalled or has lost its credentials, run `beanpole token revoke {word}`, \
-         which disconnects any host that still uses it, and repeat this command"
+         host needs another name. If its host was reinstalled or has lost its credentials, {for_reinstalled}"
     )
 }

@@ -14,7 +14,9 @@ const SECONDS_MAX: u32 = 30 * 24 * 3600;
 /// The most operators who have renewed one invitation.
 const ISSUERS_MAX: usize = 8;
 
-const AGAIN: &str = "ask for a new one with `beanpole cluster invite` on a member";
+/// Without its options, that command would make an application's host a member.
+const AGAIN: &str = "get a new one on a member, with the same kind of invitation as before: `cluster invite` needs --agent, --admin, \
+                     --backup or --monitor and a name, unless this host is to become a member";
 
 /// Stores or renews an invitation, which is a fleet's if it has `idle_seconds`. Returns its name.
 pub(super) fn invite(
@@ -87,7 +89,9 @@ fn check(draft: &Draft<'_>, invitation: &Invitation, idle: Option<u32>) -> Resul
                 *uses > 1 && draft.facts.has_issuers() && is_host_of(client, &token, it)
             };
             let is_free = draft.entries.get(&token).is_none_or(is_skipped);
-            (is_free || draft.entries.contains_key(name)).then_some(()).ok_or_else(|| taken(&token))
+            (is_free || draft.entries.contains_key(name))
+                .then_some(())
+                .ok_or_else(|| taken(draft, &token))
         }),
     }
 }
