@@ -19,7 +19,8 @@ restart_packaged() {
     systemctl daemon-reload || true
     for unit; do
         if may_restart "$unit"; then
-            deb-systemd-invoke restart "$unit" >/dev/null || true
+            deb-systemd-invoke restart "$unit" >/dev/null ||
+                echo "warning: $unit has not started. See \`journalctl -u $unit\`." >&2
         fi
     done
 }
@@ -52,10 +53,12 @@ accepts_settings() {
     case $1 in
     beanpole.service) run_like "$1" "$user" $PROGRAM --config $CONFIG --check-config ;;
     beanpole-member.service) check_member "$user" $PROGRAM --check-start ;;
-    # The agent parses the options before it prints its help.
-    beanpole-agent.service) run_like "$1" "$user" /bin/sh -fc 'exec "$$0" agent $$OPTIONS --help >/dev/null' $PROGRAM ;;
+    beanpole-agent.service)
+        run_like "$1" "$user" /bin/sh -fc 'exec "$$0" agent --check-start $${MEMBERS:+--members "$$MEMBERS"} $$OPTIONS' $PROGRAM
+        ;;
     beanpole-beanstalkd.service)
-        run_like "$1" root $PROGRAM --check-config -l '${BEANSTALKD_LISTEN_ADDR}' -p '${BEANSTALKD_LISTEN_PORT}' '$BEANSTALKD_EXTRA'
+        run_like "$1" root /bin/sh -ac '[ ! -r "$$0" ] || . "$$0"; exec "$$@"' /etc/default/beanpole-beanstalkd \
+            $PROGRAM --check-config -l '${BEANSTALKD_LISTEN_ADDR}' -p '${BEANSTALKD_LISTEN_PORT}' '$BEANSTALKD_EXTRA'
         ;;
     esac
 }

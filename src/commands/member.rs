@@ -32,6 +32,7 @@ use beanpole_peers::{Declaration, Fate, Peers};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_protocol::parse_seconds;
 use beanpole_raft::{REPAIR_WAIT_MAX, StartError};
+use beanpole_server::access::Names;
 use beanpole_setup::{DeclaredMember, HostLock, MemberAddress, SetupError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::disk::RealDisk;
@@ -113,7 +114,7 @@ impl Arguments {
             check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
         if self.check_restart {
-            return Ok(());
+            return check_tokens(&member);
         }
         if self.check_start {
             return self.check_start(&member, &peers.declaration());
@@ -215,6 +216,7 @@ impl Arguments {
             tracing::warn!(target: "beanpole", "the data directory was not checked: the next start has to finish replacing it");
             return Ok(());
         }
+        check_tokens(member)?;
         let is_alone = declaration.peers.len() == 1;
         member.check(is_alone).map_err(refused).and_then(|()| self.check_conversion(member))
     }
@@ -270,6 +272,13 @@ impl Arguments {
         tracing::warn!(target: "beanpole", "{fate}: exiting, and starting over at the next start");
         Err(ExitCode::from(EXIT_RESTART))
     }
+}
+
+/// A running member keeps its last valid tokens after a wrong edit of their file, but a start refuses that file.
+fn check_tokens(member: &DeclaredMember) -> Step {
+    let settings = beanpole_config::read_file(&member.layout.config).ok();
+    let tokens = settings.and_then(|it| it.tokens).filter(|path| path.exists());
+    tokens.as_deref().map(Names::open).transpose().map(drop).map_err(usage)
 }
 
 /// Waits until the other peers have a quorum, which proves that they have every job.

@@ -157,6 +157,12 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         Err(error) => return Err(usage(error)),
     };
     loaded.warnings.extend(arguments.warning().map(str::to_owned));
+    if has_lost_its_settings(arguments, &loaded.config) {
+        return Err(usage(
+            "the configuration file is empty, so this server would ignore the queue in /var/lib/beanpole, and keep new jobs \
+             only in memory: put its settings back, or at least `data_dir`",
+        ));
+    }
     if arguments.check_config {
         return check_config(&loaded);
     }
@@ -183,6 +189,18 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     server::run_with(loaded.config, &added, Some(restart)).map_err(|error| server_failed(&error))
 }
 
+/// Whether the unit's configuration file has been emptied, as by a power failure just after an edit.
+fn has_lost_its_settings(arguments: &Arguments, config: &Config) -> bool {
+    let packaged = arguments.config.as_ref().filter(|_| has_packaged_config(arguments));
+    let is_empty = packaged.is_some_and(|path| path.metadata().is_ok_and(|it| it.len() == 0));
+    is_empty && config.data_dir.is_none() && Service::MEMBER.dir().join("identity").exists()
+}
+
+fn has_packaged_config(arguments: &Arguments) -> bool {
+    arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok())
+        == Layout::default_configs().next()
+}
+
 /// Whether root starts the unit's server by hand, with its configuration and on data that the unit has written.
 fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
     let is_its_data = |dir: &PathBuf| {
@@ -192,8 +210,7 @@ fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
         )
     };
     Service::MEMBER.is_available()
-        && arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok())
-            == Layout::default_configs().next()
+        && has_packaged_config(arguments)
         && arguments.settings.data_dir.is_none()
         && config.data_dir.as_ref().and_then(is_its_data) == Some(true)
 }

@@ -135,6 +135,10 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with_all = MANUAL)]
     pub force: bool,
 
+    /// Check these options and the files that they name, and exit
+    #[arg(long, hide = true, conflicts_with = "join")]
+    pub check_start: bool,
+
     // The process with which the agent exits.
     #[arg(long = "end-with-parent", value_name = None, hide = true)]
     pub parent: Option<i32>,
@@ -224,7 +228,8 @@ impl Arguments {
             end_with_parent(parent).map_err(failed)?;
         }
         self.check_listen_address().map_err(usage)?;
-        self.start().inspect_err(|_| Port::release()).map_err(|failure| match failure {
+        let result = if self.check_start { self.check() } else { self.start() };
+        result.inspect_err(|_| Port::release()).map_err(|failure| match failure {
             Failure::Setup(error) => setup_failed(error),
             Failure::Agent(error @ AgentError::Listen { .. }) => end(EXIT_ADDRESS, error),
             Failure::Agent(error @ (AgentError::Options(_) | AgentError::Config(_))) => {
@@ -232,6 +237,21 @@ impl Arguments {
             }
             Failure::Agent(error) => failed(error),
         })
+    }
+
+    /// The saved profile is left out, because only the unit itself can reach its directory.
+    fn check(&self) -> Result<(), Failure> {
+        self.declared.access()?;
+        self.tls_files().map(Tls::open).transpose().map_err(AgentError::from)?;
+        self.token_file.as_deref().map(read_token).transpose().map_err(AgentError::from)?;
+        self.metrics_address(std::env::var_os("BEANPOLE_METRICS"))?;
+        Ok(())
+    }
+
+    fn metrics_address(&self, variable: Option<OsString>) -> Result<Option<String>, AgentError> {
+        // Other variables may be those of a server on the same machine.
+        let variable = variable.map(|address| ("BEANPOLE_METRICS".into(), address));
+        Ok(metrics_of_server(self.metrics.clone(), variable.into_iter(), None)?)
     }
 
     fn start(&self) -> Result<(), Failure> {
@@ -411,10 +431,7 @@ impl Arguments {
         launch: Launch,
         profile: impl Future<Output = Result<Option<Profile>, E>>,
     ) -> Result<(), E> {
-        // Other variables may be those of a server on the same machine.
-        let variable = launch.metrics.map(|address| ("BEANPOLE_METRICS".into(), address));
-        let metrics = metrics_of_server(self.metrics.clone(), variable.into_iter(), None)
-            .map_err(AgentError::from)?;
+        let metrics = self.metrics_address(launch.metrics)?;
         open_files::raise_limit();
         let runtime = task::runtime()
             .map_err(|source| AgentError::System { what: "start the runtime", source })?;
