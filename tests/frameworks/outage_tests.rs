@@ -142,3 +142,21 @@ fn chains_and_batches_run_each_job_once_through_an_outage_while_web_requests_fai
     started.sort_unstable();
     assert_eq!(started, expected, "{}", site.read("log"));
 }
+
+#[test]
+#[ignore = "long: .ci/run recipes"]
+fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
+    if !Framework::Laravel.is_installed() {
+        return;
+    }
+    let (mut cluster, site, command) = deploy("chains.php");
+    let _agent = start_agent(&site, &command);
+    site.spawn("env KIND=callback php artisan produce").wait_for_end(PATIENCE).unwrap();
+    let mut worker = site.spawn(&format!("env KIND=callback {}", Framework::Laravel.worker()));
+    wait_until("the worker has a job", PATIENCE, || !site.read("started").is_empty());
+    // The job's timeout of a minute has to come before the agent gives up, which takes as long.
+    std::thread::sleep(Duration::from_secs(3));
+    (0..3).for_each(|member| cluster.kill(member));
+    site.write("finish", "");
+    assert!(worker.wait_for_end(Duration::from_secs(240)).is_some(), "{}", site.read("log"));
+}

@@ -19,6 +19,7 @@ pub(super) struct Account<'a> {
     /// The library uses idempotency keys, which make its repetitions safe.
     pub(super) has_keys: bool,
     pub(super) has_put: bool,
+    pub(super) has_reserved: bool,
     /// The library has stopped waiting for its put, which is not sent any more.
     pub(super) has_withdrawn_put: bool,
     /// Until this boot time, the library is probably in the middle of its work, unless it asks for a job.
@@ -33,6 +34,7 @@ impl<'a> Account<'a> {
             used: TubeName::default_tube(),
             has_keys: false,
             has_put: false,
+            has_reserved: false,
             has_withdrawn_put: false,
             busy_until: connected_at + SHORT_CONNECTION_MAX,
         }
@@ -42,6 +44,7 @@ impl<'a> Account<'a> {
     pub(super) fn note_command(&mut self, command: &Command, session: &Session) {
         self.holdings.note_command(command, || session.held_jobs());
         if reserves(command) {
+            self.has_reserved = true;
             self.busy_until = Duration::ZERO;
         }
     }

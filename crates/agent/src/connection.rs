@@ -1,6 +1,7 @@
 //! One connection of a client library: passes its commands to a session, and the replies back in order.
 
 use std::io;
+use std::net::Shutdown;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -86,7 +87,10 @@ impl Arrival {
 pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) -> End {
     let (library, session) = match open(socket, agent, &mut arrival).await {
         Ok(opened) => opened,
-        Err(end) => return end,
+        Err(end) => {
+            socket.shutdown(Shutdown::Write);
+            return end;
+        }
     };
     let mut connection = Connection {
         agent,
@@ -112,10 +116,17 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
     {
         session.reopen_input();
     }
+    let has_lost_worker = matches!(end, End::Session(_)) && connection.account.has_reserved;
     drop(connection);
     match end {
         End::Stopped => session.hand_back().await,
         _ => session.close().await,
+    }
+    match socket.options().filter(|_| has_lost_worker) {
+        // This makes the close a reset. Once a signal has interrupted a read, as Laravel's timeout does during a long
+        // outage, pheanstalk 8 takes an orderly close for another interruption, and loops forever.
+        Some(options) => drop(options.set_linger(Some(Duration::ZERO))),
+        None => socket.shutdown(Shutdown::Write),
     }
     end
 }

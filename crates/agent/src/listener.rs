@@ -1,7 +1,6 @@
 //! Accepts the connections of client libraries until the agent has drained or is stopped.
 
 use std::convert::Infallible;
-use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -152,7 +151,6 @@ impl Port {
 
 async fn serve_one(socket: Socket, peer: Peer, agent: &Agent, arrival: Arrival) {
     let end = connection::serve(&socket, agent, arrival).await;
-    socket.shutdown(Shutdown::Write);
     if matches!(end, End::Session(_))
         && let Some(suppressed) = agent.libraries.lost_log.due()
     {
