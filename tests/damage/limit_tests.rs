@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs};
-use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_until};
+use super::scene::{Scene, Setup, expect_jobs, files, flip_job, put_jobs};
+use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
 #[test]
 #[ignore = "long: .ci/run damage"]
@@ -301,6 +301,12 @@ fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
     assert!(machine.output("tube search job-00003001 -b data").contains("3001"));
     assert!(machine.run("tube job 3000 -b data").stderr.contains("is damaged on this member"));
     assert!(machine.run("tube clear --id 3000 -b data").stderr.contains("1 job"));
+    assert!(
+        machine
+            .run("tube copy default --to saved --yes -b data")
+            .stderr
+            .contains("cannot be copied")
+    );
     machine.output("tube clear --id 3000 --yes -b data");
     client().expect("peek 3000", "NOT_FOUND");
     client().expect_prefix("peek 3001", "FOUND");
@@ -323,4 +329,47 @@ fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
     server.kill();
     let _server = start();
     expect_jobs(&mut client(), 1000);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_salvage_gets_past_a_copy_of_an_unreadable_job() {
+    let machine = Machine::new();
+    let mut server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    put_jobs(&mut Client::unix(&machine.path("socket")).unwrap(), 5000);
+    machine.output("backup --to backup -b data");
+    flip_job(&machine.path("data"), 3000);
+    machine.run("tube copy default --id 3000 --to saved --yes -b data");
+    server.wait_for_end(PATIENCE).expect("it cannot apply the copy");
+    assert_eq!(machine.json("recover --from data --to new")["jobs"], 4999);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_recovery_shows_that_a_damaged_survivor_is_newer_than_a_stale_one() {
+    let mut scene = Scene::empty(Setup::Created);
+    scene.stop(2);
+    scene.fill(&[0, 1]);
+    (0..2).for_each(|host| scene.kill(host));
+    fs::remove_file(scene.flip(1)).unwrap();
+    (1..3).for_each(|host| scene.start(host));
+    scene.until_problems(2, "damaged file", 1);
+    scene.until_problems(2, "cluster recover", 1);
+    (1..3).for_each(|host| scene.kill(host));
+    let [damaged, stale] = [1, 2].map(|host| {
+        let said = scene.hosts[host].run(&format!("cluster recover {MEMBER} --foreground")).stderr;
+        let (_, rest) = said.split_once("ends at entry ").expect(&said);
+        rest.split('.').next().unwrap().parse::<u64>().unwrap()
+    });
+    assert!(damaged > stale, "{damaged}, {stale}");
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_declared_member_does_not_restart_into_an_invalid_tokens_file() {
+    let scene = Scene::filled(Setup::Declared);
+    fs::write(scene.hosts[1].data().join("credentials/tokens"), "no token\n").unwrap();
+    scene.flip(1);
+    scene.hosts[1].run(&format!("tube job {} {MEMBER}", scene.cold_job()));
+    scene.until_problems(1, "cannot do that by itself", 1);
 }

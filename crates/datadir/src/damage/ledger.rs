@@ -61,6 +61,8 @@ struct Record {
     incidents: Vec<u64>,
     /// The other members. The membership is in the checkpoints, which may be what is lost.
     peers: Option<Vec<(u64, String)>>,
+    /// The file of the last unreadable job that a client has needed.
+    last_needed: Option<DataFile>,
 }
 
 impl Damage {
@@ -85,6 +87,13 @@ impl Damage {
     /// The damaged files, each with the error that revealed it.
     pub fn damaged(&self) -> BTreeMap<DataFile, String> {
         self.record.lock().damaged.clone()
+    }
+
+    /// The error of the damaged file that matters most to an operator: that of a job which blocks the workers.
+    pub fn main_error(&self) -> Option<String> {
+        let record = self.record.lock();
+        let of_job = record.last_needed.and_then(|file| record.damaged.get(&file));
+        of_job.or(record.damaged.values().next()).cloned()
     }
 
     /// Completes as soon as a damaged file is known.
@@ -183,7 +192,11 @@ impl Damage {
         let Some(file) = DataFile::lost_by(error) else { return };
         self.add(file, error);
         let text = format!("job {job} is unreadable: {}", Chain(error));
-        self.change(|record| drop(record.damaged.insert(file, text)));
+        tracing::error!(target: "beanpole", "{text}");
+        self.change(|record| {
+            record.damaged.insert(file, text);
+            record.last_needed = Some(file);
+        });
     }
 
     /// Counts damage to a file that is not in use, such as a copy. Blocks.

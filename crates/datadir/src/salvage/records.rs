@@ -37,6 +37,8 @@ pub struct Salvaged<'a> {
     backup: Backup,
     /// The last note in the log.
     pub note: Option<Bytes>,
+    /// The index of the last entry that the member has received.
+    pub last_index: u64,
     /// The time up to which the outcomes of all commands are known.
     pub certain_to: Option<LogicalTime>,
     /// The jobs that are known to be lost.
@@ -72,8 +74,13 @@ impl Salvage {
         let certain = replayed.as_ref().map_or(0, |replayed| replayed.remnants);
         let mut remains = Remains::default();
         let mut note = None;
+        let mut last_logged = 0;
         for (position, remnant) in self.log.remnants().enumerate() {
-            match remnant?.content {
+            let content = remnant?.content;
+            if let Content::Entry(id, _) = &content {
+                last_logged = id.index;
+            }
+            match content {
                 Content::Note(bytes) => note = Some(bytes),
                 Content::Entry(id, bytes) if position >= certain && !self.is_excluded(id.index) => {
                     let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
@@ -101,6 +108,7 @@ impl Salvage {
             remains,
             backup: Backup::default(),
             note,
+            last_index: last_logged.max(self.checkpoints.first().copied().unwrap_or(0)),
             certain_to,
             lost: Vec::new(),
             unnamed: 0,

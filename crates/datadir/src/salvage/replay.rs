@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use beanpole_queue::{Nobody, Queue};
+use beanpole_queue::{Batch, JobId, Nobody, OperatorAction, Part as BatchPart, Queue};
 use beanpole_runs::RunSet;
 use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::wal::EntryId;
@@ -55,6 +55,9 @@ impl Salvage {
                 }
                 let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
                 if let Some(batch) = batch {
+                    if copies_damaged_job(&state.queue, &batch) {
+                        break;
+                    }
                     // After a panic, the state is only dropped.
                     let apply = AssertUnwindSafe(|| state.queue.apply(&batch, &mut Nobody));
                     catch_unwind(apply).map_err(|_| OpenError::Apply { index: id.index })?;
@@ -99,6 +102,23 @@ impl Salvage {
         };
         Ok(Some((state, cold)))
     }
+}
+
+/// Such an entry cannot be applied. The salvage goes on as after a gap in the log, and reports the copies as missing.
+fn copies_damaged_job(queue: &Queue, batch: &Batch) -> bool {
+    let is_damaged = |id: &JobId| {
+        queue
+            .find_job(*id)
+            .is_some_and(|job| queue.inspect_body(job.body(), 0..usize::MAX).is_none())
+    };
+    batch.parts.iter().any(|part| match part {
+        BatchPart::Operator { action, .. }
+        | BatchPart::OperatorIf { action, .. }
+        | BatchPart::OperatorBy { action, .. } => {
+            matches!(action, OperatorAction::Copy { .. }) && action.jobs().iter().any(is_damaged)
+        }
+        _ => false,
+    })
 }
 
 /// Moves jobs to run files until the rest fits in memory. Unlike a server, it can wait for the disk.

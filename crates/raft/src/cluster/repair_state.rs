@@ -12,7 +12,7 @@ use beanpole_datadir::{Damage, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
 const LAST_RESORT: &str = "if this message names a job that keeps blocking the workers, stop them and their agents, and give it \
-                           up with `beanpole tube clear --id ID`. If no server stays up, salvage the jobs with `beanpole \
+                           up with `beanpole tube clear --id ID`. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
                            recover --from DIR --to NEW`, or restore a backup. See docs/DAMAGE.md";
 
 #[derive(Default)]
@@ -97,9 +97,8 @@ pub(super) fn problems(
     damage: &Damage,
     obstacle: Option<&Obstacle>,
 ) -> Vec<Problem> {
-    let damaged = damage.damaged();
-    let of_files = damaged.values().next().map(|first| {
-        let found = match damaged.len() {
+    let of_files = damage.main_error().map(|first| {
+        let found = match damage.damaged().len() {
             1 => format!("member {member} has a damaged file ({first})"),
             count => format!("member {member} has {count} damaged files ({first})"),
         };

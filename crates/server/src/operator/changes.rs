@@ -96,6 +96,13 @@ impl Operator {
         let JobChangeRequest { selection, change, after, limit } = request;
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
+        // A copy reads its bodies when it is applied, so a damaged one would end every replay of that entry.
+        let is_damaged = self.member.damage().is_some_and(|it| !it.damaged().is_empty());
+        if is_damaged && matches!(change, JobChange::CopyTo(_)) {
+            let why =
+                "jobs cannot be copied while a file is damaged: see `beanpole cluster status`";
+            return Err(Refusal::Request(why.to_owned()));
+        }
         let states = changed_states(change, &selection.states);
         if states.is_empty() {
             return Ok(Reply::JobsChanged(JobsChanged::default()));

@@ -58,10 +58,17 @@ pub(super) fn recover_member(
         }
         let certain_to_ms = wall_time_ms(salvaged.certain_to.unwrap_or_default(), anchor);
         complete_to_ms = certain_to_ms.saturating_sub(DEPOSED_MAX_MS);
-        match typed == Some(&word) {
-            true => Ok(()),
-            false => Err(BackupError::NotConfirmed { at: utc(complete_to_ms), word }),
+        if typed == Some(&word) {
+            return Ok(());
         }
+        // That time says nothing about which member is newer: damage to one old file sets it far back.
+        say(&format!(
+            "A recovery would keep {} jobs, and this member's log ends at entry {}. If the data of several members is left, \
+             recover the one with the highest entry.",
+            salvaged.jobs(),
+            salvaged.last_index
+        ));
+        Err(BackupError::NotConfirmed { at: utc(complete_to_ms), word })
     })?;
     Ok(Restored { complete_to_ms, ..made })
 }

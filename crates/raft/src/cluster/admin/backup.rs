@@ -84,7 +84,7 @@ impl Cluster {
         if damage.verify(files).await {
             return Ok(());
         }
-        let cause = damage.damaged().into_values().next().unwrap_or_default();
+        let cause = damage.main_error().unwrap_or_default();
         let outlook =
             if self.repair.obstacle.lock().is_some() { REPAIR_BLOCKED } else { REPAIR_UNDER_WAY };
         Err(Refusal::Request(format!(

@@ -52,7 +52,7 @@ impl Cluster {
         };
         let setup = self.setup().unwrap_or(Setup::Manual);
         let own = &all[&self.member()];
-        let unreachable_fix = &match self.reaches_quorum(own) {
+        let unreachable_fix = &match self.reaches_quorum(all) {
             true => format!(
                 "start that member, or {CHECKS}. If its data is lost, {}",
                 setup.how_to_replace("ID")
@@ -90,10 +90,15 @@ impl Cluster {
         }
     }
 
-    /// Whether this member reaches a majority of the voters, by its `own` findings.
-    fn reaches_quorum(&self, own: &Findings) -> bool {
-        let is_lost =
+    /// Whether this member reaches a majority of the voters. One that waits for its repair answers, but does not vote.
+    fn reaches_quorum(&self, all: &BTreeMap<u64, Findings>) -> bool {
+        let own = &all[&self.member()];
+        let is_unreachable =
             |id: &u64| own.unreachable.iter().chain(&own.unresolved).any(|it| it.0 == *id);
+        let waits_for_repair = |it: &Findings| {
+            it.is_closed && it.problems.iter().any(|it| it.kind == ProblemKind::Damaged.name())
+        };
+        let is_lost = |id: &u64| is_unreachable(id) || all.get(id).is_some_and(waits_for_repair);
         let voters: Vec<u64> = self.with_metrics(|it| it.membership_config.voter_ids().collect());
         voters.iter().filter(|id| !is_lost(id)).count() > voters.len() / 2
     }
