@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
 use super::declared::DeclaredArguments;
-use super::exit::{Step, print, say_now, setup_failed, usage};
-use super::question::confirm_at_terminal;
+use super::exit::{Step, print, setup_failed, usage};
+use super::replaced_profile::ReplacedProfile;
 use super::values::TOKEN_HELP;
 use beanpole_setup::{JoinToken, Profile, Role, SetupError};
 
@@ -37,15 +37,10 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         let dir = profile_dir(&self.profile).map_err(usage)?;
-        let before = Profile::open(dir.clone()).ok();
-        let mut profile = block_on(self.join(&dir, before.as_ref())).map_err(setup_failed)?;
+        let replaced = ReplacedProfile::in_dir(&dir, "your login");
+        let mut profile = block_on(self.join(&dir, &replaced)).map_err(setup_failed)?;
         profile.keep_addresses(&self.server).map_err(setup_failed)?;
-        if let Some(before) = before.filter(|it| !is_same_login(it, &profile)) {
-            say_now(&format!(
-                "warning: this has replaced {}. If you still need that, log in again with --profile and a new name",
-                described(&before)
-            ));
-        }
+        replaced.warn(&profile, "log in again with --profile and a new name");
         let (name, dir) = (profile.credentials.name(), dir.display().to_string());
         print(&match self.json {
             true => format!("{}\n", json!({"name": name, "profile": dir})),
@@ -54,28 +49,17 @@ impl Arguments {
         Ok(())
     }
 
-    async fn join(&self, dir: &Path, before: Option<&Profile>) -> Result<Profile, SetupError> {
+    async fn join(
+        &self,
+        dir: &Path,
+        replaced: &ReplacedProfile<'_>,
+    ) -> Result<Profile, SetupError> {
         if let Some(access) = self.declared.access()? {
             return Profile::declare_patiently(dir, &access, false, false).await;
         }
         let token = self.token.as_deref().expect("clap requires it without --peers");
         let token = JoinToken::read(token, Role::Admin)?.through(&self.server);
-        // Getting the old login back would take another administrator.
-        if let Some(before) = before.filter(|_| !Profile::has_used(dir, &token)) {
-            let question = format!("This replaces {}. Continue?", described(before));
-            confirm_at_terminal(&question, "to keep both logins, add --profile and a new name")?;
-        }
+        replaced.confirm(&token, "to keep both logins, add --profile and a new name")?;
         Profile::join(dir.to_owned(), &token).await
     }
-}
-
-fn is_same_login(old: &Profile, new: &Profile) -> bool {
-    let shares_a_member =
-        new.listed_addresses().iter().any(|it| old.listed_addresses().contains(it));
-    shares_a_member && old.credentials.name() == new.credentials.name()
-}
-
-fn described(profile: &Profile) -> String {
-    let members = profile.listed_addresses().join(", ");
-    format!("your login as {} to the cluster at {members}", profile.credentials.name())
 }

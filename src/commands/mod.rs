@@ -41,6 +41,7 @@ mod preflight;
 mod printed_tests;
 mod question;
 mod recover;
+mod replaced_profile;
 mod restore;
 pub(crate) mod server;
 #[cfg(test)]

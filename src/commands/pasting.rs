@@ -6,8 +6,10 @@ use super::connection::variable;
 use beanpole_system::shell;
 
 /// The commands whose messages are about the cluster that their options name.
-const COMMANDS: [&str; 10] =
-    ["cluster", "tube", "token", "top", "console", "backup", "join", "restore", "move", "import"];
+const COMMANDS: [&str; 11] = [
+    "cluster", "tube", "token", "top", "console", "backup", "join", "restore", "recover", "move",
+    "import",
+];
 
 const LOCAL: [&str; 2] = ["data_dir", "config"];
 
@@ -22,15 +24,20 @@ pub(super) fn remember_connection(line: &ArgMatches) {
     };
     let option =
         |id: &str, value: &str| format!("--{} {}", id.replace('_', "-"), shell::word(value));
-    let typed = |id: &str| {
-        let values = Vec::from_iter(matches.try_get_raw(id).ok()??.map(|it| it.to_string_lossy()));
-        (!values.is_empty()).then(|| option(id, &values.join(",")))
-    };
+    let typed = |id: &str| Some(option(id, &value(matches, id)?));
     let inherited = |id: &str| Some(option(id, &variable(&id.to_uppercase())?.to_string_lossy()));
     // The messages of a transfer are about its target, and a client address does not say how to manage that.
     let has_other_target = ["move", "import"].contains(&name) && typed("to").is_some();
     if has_other_target {
         return shell::set_connection(option("profile", "TARGET"), true);
+    }
+    let recovery = if name == "recover" {
+        Some(matches)
+    } else {
+        matches.subcommand().filter(|it| it.0 == "recover").map(|it| it.1)
+    };
+    if let Some(new_dir) = recovery.and_then(|it| value(it, "to")) {
+        return shell::set_connection(option("data_dir", &new_dir), false);
     }
     if let Some(local) = LOCAL.into_iter().find_map(typed) {
         return shell::set_connection(local, false);
@@ -46,6 +53,11 @@ pub(super) fn remember_connection(line: &ArgMatches) {
     } else if let Some(local) = inherited("data_dir") {
         shell::set_connection(local, false);
     }
+}
+
+fn value(matches: &ArgMatches, id: &str) -> Option<String> {
+    let values = Vec::from_iter(matches.try_get_raw(id).ok()??.map(|it| it.to_string_lossy()));
+    (!values.is_empty()).then(|| values.join(","))
 }
 
 /// Such a command ignores the variables of a remote cluster.

@@ -243,7 +243,8 @@ impl Arguments {
         let lost = outcome.json["revoked"].as_array().map_or(0, Vec::len);
         if matches!(keys, Keys::New) && lost > 0 && !old.is_empty() {
             outcome.text += "\nwarning: the invited hosts that are listed above lose their access. If you have run `cluster \
-                             rotate` since this backup, no key can prevent that, so invite them again. Otherwise, you can \
+                             rotate` since this backup, no key can prevent that: restore on a host that still has its `credentials`, or \
+                             invite them again. Otherwise, you can \
                              stop this member, and repeat this command with --recovery-key KEY --again.";
         }
         Ok(outcome)

@@ -88,6 +88,11 @@ fn keep_removes_the_unverified_copies_of_its_series_that_an_earlier_release_has_
     }
     assert_eq!(host.json("backup -b data --to all/n4 --keep 9")["removed"], json!([failed]));
     assert!(!host.path(failed).exists());
+
+    fs::create_dir_all(host.path("all/n0/checkpoints/of-another-program")).unwrap();
+    File::open(host.path("all/n0")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    host.output("backup -b data --to all/n5 --keep 9");
+    assert!(host.path("all/n0").exists());
 }
 
 /// Sends the first request of a backup, as 0.5.0 does.

@@ -93,7 +93,7 @@ fn join(survey: &Survey) -> Step {
     let addresses = joined(newest().map(|(address, _)| address));
     if newest().map(|(_, it)| &it.cluster).collect::<BTreeSet<_>>().len() > 1 {
         return Step::Wait(format!(
-            "{addresses} belong to different clusters: empty the data directories of the wrong one"
+            "{addresses} belong to different clusters: stop the peers of the wrong one, and move the contents of their data directories elsewhere"
         ));
     }
     match newest().find_map(|(_, it)| Some((it, it.leader.clone()?))) {

@@ -99,8 +99,22 @@ impl Service {
 
     /// Whether its process is running.
     pub fn is_active(self) -> bool {
-        let status = Command::new("systemctl").args(["--quiet", "is-active", self.0]).status();
-        status.is_ok_and(|it| it.success())
+        self.is("is-active")
+    }
+
+    /// The units of single servers that will start again at the next boot, separated by spaces; `None` if there are none.
+    pub fn stopped_but_enabled_servers() -> Option<String> {
+        let single =
+            Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
+        let units = ["beanstalkd.socket", "beanstalkd", "beanpole-beanstalkd"].map(Self);
+        let found =
+            units.into_iter().chain(single).filter(|it| it.is("is-enabled") && !it.is_active());
+        Some(Vec::from_iter(found.map(|it| it.0)).join(" ")).filter(|it| !it.is_empty())
+    }
+
+    fn is(self, query: &str) -> bool {
+        let output = Command::new("systemctl").args([query, self.0]).output();
+        output.is_ok_and(|it| it.status.success())
     }
 
     /// The status that its process has reported to systemd, with a newline. It is empty if systemd cannot be asked.

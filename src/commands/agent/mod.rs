@@ -23,6 +23,7 @@ use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, say_now, setup_failed, usage};
+use super::replaced_profile::ReplacedProfile;
 use super::values::{TOKEN_HELP, seconds_up_to};
 use super::without_root::confirm_client;
 use crate::http::MetricsPort;
@@ -166,7 +167,7 @@ pub enum AgentError {
     },
     /// The address cannot be bound.
     #[error(
-        "cannot listen on {address}: {source}. Stop the program that has this port, or choose another address with --listen (for metrics, with --metrics)"
+        "cannot listen on {address}: {source}. Stop and disable the program that has this port, after you have moved any jobs out of it, or choose another address with --listen (for metrics, with --metrics)"
     )]
     Listen {
         /// The address.
@@ -299,7 +300,10 @@ impl Arguments {
         is_service: bool,
     ) -> Result<(), Failure> {
         let before = FailAfter::saved_in(dir).ok();
+        let replaced = ReplacedProfile::in_dir(dir, "this agent's access");
+        replaced.confirm(token, "run this command on the host that was invited")?;
         let profile = block_on(Profile::join_or_move(dir.to_owned(), token, self.force))?;
+        replaced.warn(&profile, "invite this host again");
         self.fail_after.map(|it| it.save_in(dir)).transpose()?;
         let warning = reach::probe(&profile).map_err(AgentError::from)?;
         if is_service {
@@ -311,6 +315,12 @@ impl Arguments {
                 }
             });
             print(&Service::AGENT.status_line());
+            if let Some(units) = Service::stopped_but_enabled_servers() {
+                say_now(&format!(
+                    "warning: another queue server is stopped, but can take the agent's port at the next boot. Run \
+                     `systemctl disable {units}`"
+                ));
+            }
         } else {
             print("The running agent takes the new credentials within seconds.\n");
             if before != FailAfter::saved_in(dir).ok() {

@@ -112,9 +112,10 @@ impl Refusal {
                  the only one, stop it and delete `address` from {config}"
             ),
             Self::DeclaredAddressChanged(old) => format!(
-                "{dir} has the data of the member {old}: pass that address, and list it. To rename a member, list the \
-                 new name on all hosts and empty its directory. If all other members are lost, delete \
-                 {dir}/credentials/address instead"
+                "{dir} has the data of the member {old}: pass that address, and list it. To rename the only member, start it \
+                 once as the only peer, under its new name. Rename one of several only while the others have a quorum: \
+                 list the new name on all hosts, and move the contents of its directory elsewhere. If all other members \
+                 are lost, delete {dir}/credentials/address instead"
             ),
             Self::HasJoined => format!(
                 "nothing was changed, because {dir} has joined a cluster, so this host is already a member: see `beanpole cluster \
@@ -146,7 +147,7 @@ impl Refusal {
                  them from its peer list. It then logs the word for `recover` in its declaration. If it is too damaged \
                  to start, use --to DIR. If it no longer is one, delete declared.toml in its data directory".to_owned(),
             Self::DeclaredHasQueue => format!(
-                "{dir} has a queue: stop all peers and empty their data directories before a restore, or pass --again"
+                "{dir} has a queue: stop all peers and move the contents of their data directories elsewhere before a restore, or pass --again"
             ),
             Self::NoKeys => format!(
                 "{dir} has a queue, but not the keys of a cluster. If it is a single server's, run `beanpole cluster \

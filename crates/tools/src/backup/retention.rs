@@ -15,6 +15,7 @@ use super::error::{BackupError, NOTE, failed};
 use super::make::wall_ms;
 use super::note::{self, BackupNote};
 use super::saving::{is_tar_name, parent};
+use crate::progress::say;
 use beanpole_admin::table::utc;
 use beanpole_datadir::DataFile;
 use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
@@ -144,6 +145,14 @@ pub fn newest_in(dir: &Path) -> Result<PathBuf, BackupError> {
         .filter_map(|path| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path)));
     let none = |why: String| failed("find the newest backup in", dir)(io::Error::other(why));
     let (.., newest) = dated.max().ok_or_else(|| none("it has no complete one".to_owned()))?;
+    let has_keys = |path: &Path| note_of(path).is_some_and(|it| it.keys.is_some());
+    if !has_keys(&newest) && paths.clone().any(|it| has_keys(&it)) {
+        say(&format!(
+            "warning: {} has no keys, unlike earlier backups here. It may come from a reinstalled host that was no \
+             member, so compare their jobs with `beanpole backup check`",
+            newest.display()
+        ));
+    }
     match paths.filter(|it| modified(it) >= modified(&newest)).find(|it| is_unreadable(it)) {
         None => Ok(newest),
         Some(later) => Err(none(format!(

@@ -182,7 +182,7 @@ fn fleet_invitation(facts: &Facts) -> Option<Advice> {
     // The permissions name tubes, which not every reader of a status may see.
     let fix = format!(
         "run `beanpole cluster invite --agent {} --fleet --idle {idle}s --allow ..` with the permissions that `beanpole \
-         token list` shows for its invitation. If that prints another token, update the launch template",
+         token list` shows for its invitation, and with its --expires if you had set one. If that prints another token, update the launch template",
         shell::word(first)
     );
     advice(AdviceKind::FleetInvitation, names.join(" "), &text, &fix)
