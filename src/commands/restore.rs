@@ -285,7 +285,7 @@ impl Arguments {
             }
             _ => {
                 "Without the recovery key, the cluster has a new CA. Invite each agent, operator and monitor again \
-                 under its old name, with --agent, --admin or --monitor of `cluster invite`."
+                 under its old name, with --agent, --admin, --backup or --monitor of `cluster invite`."
             }
         }
     }
@@ -304,9 +304,9 @@ fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFil
         (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
             return Err(failed(format!(
                 "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
-                     beanpole-recovery-{}. Each `cluster rotate` replaces the key. If you have rotated since this \
-                     backup, your hosts no longer trust its CA, so do not use the older key. Repeat this command \
-                     without --recovery-key. It then says whether you have to invite the hosts again",
+                     beanpole-recovery-{}. Each `cluster rotate` prints a new key. If that one is your newest, pass it. \
+                     Only if you have rotated since this backup, do not use the older key, whose CA your hosts no \
+                     longer trust, and repeat this command without --recovery-key. It then says whether you have to invite the hosts again",
                 sealed.key_id,
                 key.id()
             )));

@@ -61,6 +61,7 @@ fn an_expired_session_disconnects_a_busy_worker_but_no_producer() {
     assert!(worker.is_silent_for(Duration::from_millis(100)), "no member has reported the end");
     relay.open();
     assert!(worker.is_closed_within(PATIENCE), "the worker has lost its job, and is not told");
+    assert_eq!(worker.reply_line().unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
     producer.expect("put 0 0 60 1\r\nx", "INSERTED 3");
     assert!(producer.ask("stats-job 3").unwrap().contains("mail"));
 }

@@ -49,10 +49,12 @@ impl Arguments {
         let has_quorum =
             status.phase == PHASE_SERVING && !Client(exchange.member).may_be_stale().await;
         let failure = failure(&status, has_quorum, threshold);
-        let summary = escaped(
-            failure.as_deref().unwrap_or("OK: the cluster is serving, and has no problem"),
-            is_safe,
-        );
+        // A reinstalled host that has not joined again is well too, but says nothing about its cluster.
+        let well = match status.members.len() {
+            1 => "OK: this single server is serving, and has no problem",
+            _ => "OK: the cluster is serving, and has no problem",
+        };
+        let summary = escaped(failure.as_deref().unwrap_or(well), is_safe);
         if exchange.is_json && failure.is_some() {
             say_now(&summary);
         }

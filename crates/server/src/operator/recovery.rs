@@ -63,7 +63,7 @@ impl Operator {
             )
         };
         let fix = "put back `secret`, `ca.key` and `ca.pem` in `credentials` in its data directory, or copy them from \
-                   another member. Then take a backup";
+                   another member, with the server's user as their owner. Then take a backup";
         self.survey.lock().lacks_key_files.then(|| ProblemKind::KeyFiles.found(text(), fix))
     }
 
