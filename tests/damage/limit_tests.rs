@@ -299,12 +299,12 @@ fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
     // None of these may end the server. The last one counts the jobs for its question.
     assert!(machine.output("tube jobs --id 3000 -b data").contains("3000"));
     assert!(machine.output("tube search job-00003001 -b data").contains("3001"));
-    assert!(machine.run("tube job 3000 -b data").stderr.contains("is damaged on this member"));
-    assert!(machine.run("tube clear --id 3000 -b data").stderr.contains("1 job"));
+    assert!(machine.run("tube job 3000 -b data").stdout.contains("is damaged on this member"));
+    assert!(machine.run("tube clear --id 3000 -b data").stdout.contains("1 job"));
     assert!(
         machine
             .run("tube copy default --to saved --yes -b data")
-            .stderr
+            .stdout
             .contains("cannot be copied")
     );
     machine.output("tube clear --id 3000 --yes -b data");

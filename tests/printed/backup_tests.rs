@@ -123,10 +123,16 @@ fn damaged_key_files_do_not_get_into_a_backup() {
         let path = member.data().join("credentials").join(name);
         let intact = std::fs::read(&path).unwrap();
         std::fs::write(&path, "").unwrap();
-        assert!(member.output("backup --to nightly/").contains("contains no keys"), "{name}");
+        assert!(
+            member.run("backup --to nightly/ --keep 9").stderr.contains("contains no keys"),
+            "{name}"
+        );
         assert!(has_problem(), "{name}");
         std::fs::write(&path, intact).unwrap();
-        assert!(member.output("backup --to nightly/").contains("beanpole-recovery-"), "{name}");
+        assert!(
+            member.run("backup --to nightly/ --keep 9").stderr.contains("beanpole-recovery-"),
+            "{name}"
+        );
         assert!(!has_problem(), "{name}");
     }
 }

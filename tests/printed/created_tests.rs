@@ -138,6 +138,8 @@ fn a_member_that_is_replaced_on_its_own_host_keeps_its_ports() {
     let _second = second.join(&first, "");
     third.join(&first, "").kill();
     let line = format!("join {} --address 127.0.0.1 --replace 3", first.invite(""));
+    let on_wrong_host = second.run(&line).stderr;
+    assert!(on_wrong_host.contains("is already member 2"), "{on_wrong_host}");
     let _fourth = third.serve(&line, "is member 4");
     assert!(first.output("cluster status").contains(&format!("127.0.0.1:{}", third.port + 90)));
 }

@@ -118,16 +118,7 @@ impl Scrubber {
     async fn review(&self) {
         loop {
             self.damage.found().await;
-            let (damaged, checkpoint) = (self.damage.damaged(), self.newest_checkpoint());
             sleep(REVIEW_INTERVAL).await;
-            // A failure to begin a segment ends the process, so a checkpoint has to save the jobs first.
-            if self.newest_checkpoint() != checkpoint {
-                for file in damaged.into_keys() {
-                    if let DataFile::Segment(number) = file {
-                        self.segments.retire(number);
-                    }
-                }
-            }
             self.blocking(|it| {
                 let (damaged, needed) = (it.damage.damaged(), it.needed());
                 it.damage.forget(|file| damaged.contains_key(&file) && !needed.contains(&file));

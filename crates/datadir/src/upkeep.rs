@@ -149,6 +149,7 @@ async fn keep_log_short<H: Host>(
         *state.checkpoint_failure.lock() = None;
         match checkpointer.make(state, &space, host).await {
             Ok(()) => {
+                retire_damaged_segments(&checkpointer);
                 let purge = newest.map(|older| checkpointer.purge_limit(older, &space));
                 host.checkpoint_made(purge).await;
             }
@@ -165,6 +166,16 @@ async fn keep_log_short<H: Host>(
         }
         if space.is_short() {
             pause += PAUSE;
+        }
+    }
+}
+
+/// A failure to begin a segment ends the process, so this is called only once a checkpoint has saved the jobs.
+fn retire_damaged_segments(checkpointer: &Checkpointer) {
+    let damaged = checkpointer.cold.damage().map(|it| it.damaged()).unwrap_or_default();
+    for file in damaged.into_keys() {
+        if let DataFile::Segment(number) = file {
+            checkpointer.wal.segments().retire(number);
         }
     }
 }

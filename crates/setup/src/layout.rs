@@ -42,6 +42,8 @@ impl Service {
     pub const AGENT: Self = Self("beanpole-agent");
     /// The monitor.
     pub const MONITOR: Self = Self("beanpole-monitor");
+    /// The server of the package that replaces beanstalkd. It has the user and the directory of [`Self::MEMBER`].
+    const REPLACEMENT: Self = Self("beanpole-beanstalkd");
 
     /// Whether it is installed, systemd is running, and this process may control it.
     pub fn is_available(self) -> bool {
@@ -70,6 +72,10 @@ impl Service {
     /// The user is missing, systemd fails, or the process exits at once.
     pub fn start(self, dir: &Path) -> Result<(), SetupError> {
         self.hand_over(dir)?;
+        self.enable_and_restart()
+    }
+
+    fn enable_and_restart(self) -> Result<(), SetupError> {
         self.control("enable")?;
         let has_failed = self.control("restart").is_err();
         // Except for the agent, systemd reports success as soon as the program has been executed.
@@ -106,10 +112,15 @@ impl Service {
     pub fn stopped_but_enabled_servers() -> Option<String> {
         let single =
             Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
-        let units = ["beanstalkd.socket", "beanstalkd", "beanpole-beanstalkd"].map(Self);
+        let units = ["beanstalkd.socket", "beanstalkd", Self::REPLACEMENT.0].map(Self);
         let found =
             units.into_iter().chain(single).filter(|it| it.is("is-enabled") && !it.is_active());
         Some(Vec::from_iter(found.map(|it| it.0)).join(" ")).filter(|it| !it.is_empty())
+    }
+
+    /// The units that may be running a server in the packaged data directory, separated by spaces.
+    pub(crate) fn servers() -> &'static str {
+        if Self::REPLACEMENT.is_active() { Self::REPLACEMENT.0 } else { "beanpole beanpole-member" }
     }
 
     fn is(self, query: &str) -> bool {
@@ -312,7 +323,14 @@ impl Layout {
         for part in parts.iter().filter(|it| it.is_dir() && !it.is_symlink()) {
             Service::MEMBER.hand_over(part)?;
         }
-        Service::MEMBER.start(&self.data_dir)
+        // With both units enabled, they would compete for the directory at each boot.
+        let is_replacement = !Self::has_credentials(&self.data_dir)
+            && Service::REPLACEMENT.is("is-enabled")
+            && !Service::REPLACEMENT.is_active();
+        match is_replacement {
+            true => Service::REPLACEMENT.enable_and_restart(),
+            false => Service::MEMBER.start(&self.data_dir),
+        }
     }
 
     /// Gives the credentials to the service's user.

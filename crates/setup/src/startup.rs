@@ -149,6 +149,13 @@ pub async fn join(
                     own.this_member
                 )));
             }
+            (true, Some(member)) if own.this_member < member || !has_joined_with(layout, token) => {
+                return Err(SetupError::Invalid(format!(
+                    "this host is already member {}, so it cannot take the place of member {member}: run this command on \
+                     the new host. If this is the new host, finish with `beanpole cluster remove {member}`",
+                    own.this_member
+                )));
+            }
             (true, Some(member)) => Request::Remove { member },
             (false, Some(member)) => Request::Replace { member, address: address.member() },
             (false, None) => Request::Add { address: address.member() },
@@ -195,6 +202,10 @@ async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
     })
     .await?;
     remove_if_there(&RealDisk, &mark).map_err(cannot("remove", &mark))
+}
+
+fn has_joined_with(layout: &Layout, token: &JoinToken) -> bool {
+    layout.credentials().read(Mark::Invitation.file()).is_ok_and(|it| it.trim() == token.name())
 }
 
 /// False during a joint configuration.

@@ -11,8 +11,8 @@ use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const LAST_RESORT: &str = "if this message names a job that keeps blocking the workers, stop them and their agents, and give it \
-                           up with `beanpole tube clear --id ID`. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
+const LAST_RESORT: &str = "give up an unreadable job that keeps blocking the workers: stop them and their agents, and run \
+                           `beanpole tube clear --id ID`. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
                            recover --from DIR --to NEW`, or restore a backup. See docs/DAMAGE.md";
 
 #[derive(Default)]

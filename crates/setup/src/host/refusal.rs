@@ -96,7 +96,7 @@ impl Refusal {
             Self::ServerRunning => format!(
                 "{dir} is in use, because a server is running in it: stop it{}, and repeat this command. Before a \
                  recovery, check `beanpole cluster status`, because a cluster that is serving needs none",
-                if layout.is_service { " with `systemctl stop beanpole beanpole-member`" } else { "" }
+                if layout.is_service { format!(" with `systemctl stop {}`", crate::layout::Service::servers()) } else { String::new() }
             ),
             Self::InPlaceOfUnit => format!(
                 "a server other than the unit beanpole is running in {dir}: disable it, and repeat this command. If it \

@@ -453,7 +453,10 @@ impl Shared {
             let is_filled = segment.is_filled();
             let path = if is_filled { self.spare_path() } else { self.blank_path() };
             let renamed = self.disk.rename(&segment.path, &path);
-            if !renamed.as_ref().is_err_and(is_full) {
+            // Somebody may have deleted the file, which no longer matters.
+            let is_harmless =
+                |error: &io::Error| is_full(error) || error.kind() == io::ErrorKind::NotFound;
+            if !renamed.as_ref().is_err_and(is_harmless) {
                 renamed.context(Part::Log, "recycle", &segment.path)?;
                 let file = self.disk.open(&path).context(Part::Log, "open", &path)?;
                 let spare = Spare::new(path, segment.bytes, is_filled, file);
