@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::scene::{Keepers, lead, next, under_load};
 use crate::support::{
-    Client, Cluster, ClusterOptions, Load, LoopDisk, PATIENCE, alone, cluster_options, left_out,
-    longest_gap, wait_for_log,
+    Client, Cluster, ClusterOptions, Load, LoopDisk, Machine, PATIENCE, alone, cluster_options,
+    left_out, longest_gap, wait_for_log, wait_until,
 };
 
 const DISK_BYTES: u64 = 160 << 20;
@@ -207,4 +207,40 @@ fn a_leader_with_a_full_disk_hands_over() {
     let gap = longest_gap(&history, moments[0], moments[1]);
     assert!(gap < PAUSE_MAX, "{gap:?}");
     keepers.check(&cluster, FULL);
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_member_with_space_does_not_fill_the_disks_of_its_quorum() {
+    let _alone = alone();
+    let disks: Vec<_> = match (0..2).map(|_| LoopDisk::mount(DISK_BYTES)).collect() {
+        Ok(disks) => disks,
+        Err(why) => return left_out(&format!("the fault full-disk: {why}")),
+    };
+    let (first, _server) = Machine::created("--memory 96M");
+    let _others = Vec::from_iter(disks.iter().map(|disk| {
+        let host = Machine::new();
+        std::os::unix::fs::symlink(disk.path(), host.path("beanpole")).unwrap();
+        (host.join(&first, "--memory 96M"), host)
+    }));
+    let mut client = Client::unix(&first.data().join("client.sock")).unwrap();
+    let (mut jobs, mut refusals) = (0, 0);
+    // Checkpoints free some space after the first refusals, so this goes on for five seconds of them.
+    while refusals < 100 {
+        match client.put("0 0 1000", &BODY).expect("the quorum lasts").as_str() {
+            "OUT_OF_MEMORY" => {
+                refusals += 1;
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            reply => {
+                jobs += 1;
+                assert_eq!(reply, format!("INSERTED {jobs}"));
+            }
+        }
+    }
+    assert!(jobs > 500, "only {jobs} jobs fit");
+    (1..=jobs).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    wait_until("puts are accepted again", PATIENCE, || {
+        client.put("0 0 1000", &BODY).unwrap().starts_with("INSERTED")
+    });
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::quorum_allowance::QuorumAllowance;
 use beanpole_runs::DiskRoom;
 use beanpole_storage::reserve::Reserve;
 use beanpole_storage::wal::Wal;
@@ -180,6 +181,7 @@ pub(crate) struct FreeSpace {
     /// A put was refused since the last measurement.
     has_refused: AtomicBool,
     is_short: AtomicBool,
+    of_quorum: QuorumAllowance,
 }
 
 impl FreeSpace {
@@ -232,7 +234,24 @@ impl StorageGauges {
         let Some(wal) = &self.wal else { return true };
         let body_bytes = i64::try_from(body_bytes).unwrap_or(i64::MAX / 4);
         let needed = PUT_OVERHEAD_BYTES + 2 * body_bytes;
-        !wal.is_full() && self.space.take(needed)
+        !wal.is_full()
+            && self.space.take(needed)
+            && self.space.of_quorum.take(needed.unsigned_abs())
+    }
+
+    /// The space that puts may take at the other members.
+    pub fn quorum_allowance(&self) -> &QuorumAllowance {
+        &self.space.of_quorum
+    }
+
+    /// The space that is left for puts here, bytes; `None` without a data directory.
+    pub fn left_bytes(&self) -> Option<u64> {
+        self.wal.as_ref().map(|wal| if wal.is_full() { 0 } else { self.space.left_bytes() })
+    }
+
+    /// Has checkpoints free what they can, because another member has refused a put for lack of space here.
+    pub fn note_refusal(&self) {
+        self.space.has_refused.store(true, Ordering::Relaxed);
     }
 
     /// False without a data directory.
@@ -242,7 +261,7 @@ impl StorageGauges {
 
     /// True if there is any space for new jobs.
     pub fn has_room(&self) -> bool {
-        self.wal.as_ref().is_none_or(|wal| !wal.is_full() && self.space.left_bytes() > 0)
+        self.left_bytes() != Some(0)
     }
 
     /// The free space at the last measurement, and the part of it that puts leave alone, bytes.

@@ -9,7 +9,7 @@
 //!   `crowding` how fast it admits clients.
 //! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads,
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
-//!   members takes next.
+//!   members takes next. `quorum_space` says whether enough of them have disk space for puts.
 //! - Copies: `rollbacks` detects members that have lost acknowledged entries.
 
 pub mod applied_indexes;
@@ -30,6 +30,7 @@ pub mod lease;
 pub mod next_entry;
 pub mod outbox;
 pub mod prechecked;
+pub mod quorum_space;
 pub mod reachability;
 pub mod rollbacks;
 pub mod roster;

@@ -293,6 +293,7 @@ impl Opened {
             changing: tokio::sync::Mutex::default(),
             delegate: OnceLock::new(),
             repair: Default::default(),
+            space_reports: Default::default(),
             known: Default::default(),
             identity,
             raft,

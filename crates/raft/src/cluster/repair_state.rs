@@ -73,9 +73,10 @@ impl Obstacle {
                 "delete no data directory if all are damaged, because each member may have jobs that the others lack. While \
                  they run, let the workers go on. But {LAST_RESORT}. If the others are intact, but older than 0.6.0, {replace}"
             ),
-            Self::NoAnswer(_) => {
-                "start the other members, or check their logs. The repair then continues".to_owned()
-            }
+            Self::NoAnswer(_) => format!(
+                "start the other members, or check their logs. The repair then continues. If all of them were replaced \
+                 while it was away, {replace}"
+            ),
             Self::Disk(_) => format!(
                 "free disk space, and the repair continues within a minute. Otherwise, move it to a larger disk: {replace}"
             ),

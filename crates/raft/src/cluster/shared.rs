@@ -34,6 +34,7 @@ use beanpole_member::incarnation::OwnIncarnation;
 use beanpole_member::leadership::Leadership;
 use beanpole_member::lease::Lease;
 use beanpole_member::outbox::Outbox;
+use beanpole_member::quorum_space::SpaceReports;
 use beanpole_member::reachability::Reachability;
 use beanpole_member::rollbacks::Rollbacks;
 use beanpole_member::timing::Timing;
@@ -69,6 +70,7 @@ pub(crate) struct Cluster {
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
     pub(crate) repair: RepairState,
+    pub(crate) space_reports: Mutex<SpaceReports>,
     pub(crate) known: Mutex<KnownFindings>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,

@@ -251,7 +251,15 @@ impl Admission {
 
     /// Records that a put is refused because the disk is full.
     pub(super) fn refuse_for_disk(&self, now: Duration, storage: &StorageGauges) {
-        if self.without_disk.count(now) {
+        if !self.without_disk.count(now) {
+            return;
+        }
+        if storage.quorum_allowance().has_refused() {
+            tracing::warn!(
+                "the disks of other members are nearly full, and a quorum needs them: puts are refused, and other \
+                 commands still work. Free disk space there"
+            );
+        } else {
             let (free, kept) = storage.free_and_kept_bytes();
             tracing::warn!(
                 free,

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
+use super::space_reports::keep_reporting;
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Probe, kind};
 use crate::roles::Roles;
@@ -40,7 +41,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
         while tasks.try_join_next().is_some() {}
         for other in others {
             let start = |other: &(u64, String)| {
-                task::spawn_in(&mut tasks, keep_probing(Arc::clone(&cluster), other.clone()))
+                task::spawn_in(&mut tasks, stay_in_contact(Arc::clone(&cluster), other.clone()))
             };
             probed.entry(other).or_insert_with_key(start);
         }
@@ -50,14 +51,19 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-async fn keep_probing(cluster: Arc<Cluster>, (member, address): (u64, String)) {
+async fn stay_in_contact(cluster: Arc<Cluster>, (member, address): (u64, String)) {
+    let other = (member, address.as_str());
+    tokio::join!(keep_probing(&cluster, other), keep_reporting(&cluster, other));
+}
+
+async fn keep_probing(cluster: &Cluster, (member, address): (u64, &str)) {
     loop {
         for _ in 0..PROBES_PER_NEW_LINK {
-            cluster.probe(member, &address).await;
+            cluster.probe(member, address).await;
             periodic::next(INTERVAL).await;
         }
         // The pool counts and logs a failure.
-        drop(cluster.dial(member, &address, Purpose::Heartbeat).await);
+        drop(cluster.dial(member, address, Purpose::Heartbeat).await);
     }
 }
 

@@ -105,11 +105,7 @@ impl Repair<'_> {
 
     async fn write_checkpoint(&self) -> Result<(), Obstacle> {
         let cluster = self.cluster;
-        // A checkpoint is named by its last entry, so an idle cluster needs a new one.
-        match cluster.other_leader() {
-            Some(leader) => drop(cluster.ask_about_repair(&leader, RepairRequest::Entry).await),
-            None => cluster.write_empty_entry().await,
-        }
+        cluster.ask_for_entry().await;
         cluster.store.state.want_checkpoint(cluster.replica.applied_index());
         cluster.store.state.checkpoint_failure().map_or(Ok(()), |why| Err(Obstacle::Disk(why)))
     }
@@ -189,6 +185,14 @@ impl Cluster {
         let Some(damage) = self.store.damage() else { return Vec::new() };
         let setup = self.setup().unwrap_or(Setup::Manual);
         repair_state::problems(self.member(), setup, damage, self.repair.obstacle.lock().as_ref())
+    }
+
+    /// Has the leader write an empty entry. A checkpoint is named by its last entry, so an idle cluster needs a new one.
+    pub(in crate::cluster) async fn ask_for_entry(&self) {
+        match self.other_leader() {
+            Some(leader) => drop(self.ask_about_repair(&leader, RepairRequest::Entry).await),
+            None => self.write_empty_entry().await,
+        }
     }
 
     /// Transfers the leadership to a voter without damage, because only the leader sends snapshots. Returns whether

@@ -297,6 +297,10 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.failure_detector.goodbye(member);
             Ok(Vec::new())
         }
+        kind::SPACE => {
+            let report = messages::read(&frame.body).map_err(text)?;
+            Ok(messages::bytes(&cluster.answer_space_report(member, report)))
+        }
         kind::REPAIR => {
             let request = messages::read(&frame.body).map_err(text)?;
             Ok(messages::bytes(&cluster.answer_repair(member, request).await))

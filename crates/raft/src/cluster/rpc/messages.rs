@@ -52,6 +52,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const TERM_CLOCK: u8 = 21;
     /// Refused by members before 0.6.0.
     pub(crate) const REPAIR: u8 = 22;
+    /// Refused by members before 0.6.0.
+    pub(crate) const SPACE: u8 = 23;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -235,6 +237,20 @@ pub(in crate::cluster) struct LinkCheck {
 pub(in crate::cluster) struct LinkCheckResult {
     /// The first link that failed and its cause, for the operator.
     pub(in crate::cluster) failure: Option<String>,
+}
+
+/// From a member whose disk is nearly full.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::cluster) struct SpaceReport {
+    /// The space that it has left for puts.
+    pub(in crate::cluster) left_bytes: u64,
+}
+
+/// The answer to a [`SpaceReport`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::cluster) struct SpaceAnswer {
+    /// The sender has just refused a put, because no quorum had space for it.
+    pub(in crate::cluster) has_refused: bool,
 }
 
 /// From a member that has damaged files.

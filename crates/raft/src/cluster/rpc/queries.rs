@@ -79,7 +79,7 @@ pub(in crate::cluster) async fn ask(
     ask_with(cluster, other, kind, Vec::new()).await
 }
 
-async fn ask_with(
+pub(in crate::cluster) async fn ask_with(
     cluster: &Cluster,
     other: (u64, &str),
     kind: u8,

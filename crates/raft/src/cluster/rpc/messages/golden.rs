@@ -196,6 +196,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("expelled", kind::EXPELLED),
         ("sequenced", kind::SEQUENCED),
         ("repair", kind::REPAIR),
+        ("space", kind::SPACE),
     ];
     golden::check(
         "crates/raft/src/golden/kinds.txt",
@@ -250,4 +251,13 @@ fn the_messages_of_a_repair_keep_their_bytes() {
         ("rolled back", RepairAnswer::RolledBack),
     ];
     golden::check("crates/raft/src/golden/repair_answers.txt", &answers, bytes, |body| read(body));
+}
+
+#[test]
+fn the_messages_about_disk_space_keep_their_bytes() {
+    let values = [(
+        "report, and its answer",
+        (SpaceReport { left_bytes: 300 }, SpaceAnswer { has_refused: true }),
+    )];
+    golden::check("crates/raft/src/golden/space.txt", &values, bytes, |body| read(body));
 }

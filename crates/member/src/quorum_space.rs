@@ -1,0 +1,69 @@
+//! How much disk space a quorum has left for puts.
+//!
+//! A member cannot refuse a replicated put. So one with more space could use up the reserves of the others, after which
+//! no quorum could write the deletes that free them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::roster::Members;
+
+/// A member reports its space only while that is low, so a report that is not repeated ends after this time.
+pub const REPORT_LIFE: Duration = Duration::from_secs(1);
+
+/// The recent reports of other members.
+#[derive(Debug, Default)]
+pub struct SpaceReports(BTreeMap<u64, Report>);
+
+#[derive(Debug)]
+struct Report {
+    left_bytes: u64,
+    at: Duration,
+}
+
+impl SpaceReports {
+    /// Adds a report, and forgets those that have ended by the boot time `now`.
+    pub fn note(&mut self, member: u64, left_bytes: u64, now: Duration) {
+        self.0.retain(|_, report| now < report.at + REPORT_LIFE);
+        self.0.insert(member, Report { left_bytes, at: now });
+    }
+
+    /// The most bytes that each member of some running quorum has left. `None` if one such quorum has reported no
+    /// shortage, or if there is none.
+    pub fn left_at_quorum(
+        &self,
+        voters: &Members,
+        is_running: impl Fn(u64) -> bool,
+    ) -> Option<u64> {
+        let left = |id: &u64| self.0.get(id).map_or(u64::MAX, |report| report.left_bytes);
+        let mut running = Vec::from_iter(voters.iter().filter(|id| is_running(**id)).map(left));
+        running.sort_unstable();
+        running.into_iter().nth_back(voters.len() / 2).filter(|bytes| *bytes < u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_shortage_that_every_quorum_has_limits_puts() {
+        for (voters, stopped, reported, expected) in [
+            (3, &[][..], &[(2, 0)][..], None),
+            (3, &[], &[(2, 0), (3, 7)], Some(7)),
+            (3, &[3], &[(2, 5)], Some(5)),
+            (3, &[2], &[(2, 0)], None),
+            (3, &[2, 3], &[(2, 0)], None),
+            (3, &[], &[(2, 0), (4, 0)], None),
+            (2, &[], &[(2, 5)], Some(5)),
+            (5, &[], &[(2, 0), (3, 0)], None),
+            (5, &[5], &[(2, 0), (3, 9)], Some(9)),
+        ] {
+            let mut reports = SpaceReports::default();
+            reports.note(3, 1, Duration::ZERO);
+            reported.iter().for_each(|(member, left)| reports.note(*member, *left, REPORT_LIFE));
+            let left = reports.left_at_quorum(&(1..=voters).collect(), |id| !stopped.contains(&id));
+            assert_eq!(left, expected, "{voters}, {stopped:?}, {reported:?}");
+        }
+    }
+}
