@@ -44,7 +44,7 @@ pub(super) fn end(status: u8, error: impl Display) -> ExitCode {
 
 /// Prints an error, and returns [`EXIT_USAGE`].
 pub(super) fn usage(error: impl Display) -> ExitCode {
-    end(EXIT_USAGE, error)
+    end(if is_disk_failure(&error) { EXIT_FAILED } else { EXIT_USAGE }, error)
 }
 
 /// Prints an error, and returns [`EXIT_FAILED`].
@@ -142,5 +142,11 @@ pub(super) fn data_dir_status(error: &(dyn Error + 'static)) -> u8 {
     let may_pass = std::iter::successors(Some(error), |&error| error.source())
         .filter_map(|error| error.downcast_ref::<io::Error>())
         .any(|it| is_full(it) || is_shortage(it) || Errno::from_io_error(it) == Some(Errno::IO));
-    if may_pass { EXIT_FAILED } else { EXIT_DATA_DIR }
+    if may_pass || is_disk_failure(&error) { EXIT_FAILED } else { EXIT_DATA_DIR }
+}
+
+/// Whether a file could not be read or written because its disk has failed, so that the units should try again. The
+/// released errors about settings and keys keep their cause only as text.
+fn is_disk_failure(error: &impl Display) -> bool {
+    error.to_string().contains(&io::Error::from(Errno::IO).to_string())
 }

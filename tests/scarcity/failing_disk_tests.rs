@@ -42,3 +42,18 @@ fn a_declared_member_on_a_failing_disk_is_started_again() {
     let declaration = declaration.to_str().unwrap();
     expect_retry(&["member", "--declaration", declaration, "--address", &address], data.path());
 }
+
+#[test]
+fn a_member_that_cannot_read_its_keys_is_started_again() {
+    let (member, mut server) = Machine::created("");
+    server.kill();
+    for name in ["secret", "ca.key", "ca.pem", "member.key", "tokens"] {
+        let (path, aside) = (member.data().join("credentials").join(name), member.path("aside"));
+        fs::rename(&path, &aside).unwrap();
+        // A read at its beginning always fails with EIO.
+        std::os::unix::fs::symlink("/proc/self/mem", &path).unwrap();
+        let ended = member.run("--config beanpole/member/config.toml");
+        assert!(ended.stderr.contains("os error 5") && ended.code == Some(1), "{name}: {ended:?}");
+        fs::rename(&aside, &path).unwrap();
+    }
+}

@@ -127,7 +127,8 @@ impl Setup {
     pub fn how_to_recover(self) -> &'static str {
         match self {
             Self::Declared => {
-                "start the others with empty data directories, and see this member's log"
+                "start the lost ones with empty data directories, after you have moved any data that they still have elsewhere, and \
+                 see this member's log"
             }
             Self::Created | Self::Manual => "stop this member and run `beanpole cluster recover`",
         }

@@ -25,7 +25,7 @@ pub(super) const CLOSED_FLEETS_NOTE: &str =
     " (no host can join: invite them again, and update their launch templates)";
 pub(super) const REMAINING_NOTE: &str = " (from the same operator or invitation)";
 pub(super) const FORMER_ADMIN_ADVICE: &str = "an administrator may have added members or copied the cluster's keys: check \
-    `beanpole cluster status`, and run `beanpole cluster rotate`";
+    `beanpole cluster status`, and run `beanpole cluster rotate`, after which fleets need new join tokens";
 
 /// Revoke a token with its certificate and its open invitations, or an invitation, on all members
 #[derive(Debug, Args)]

@@ -161,7 +161,7 @@ fn removed_member(facts: &Facts) -> Option<Advice> {
             "destroy that disk, or change the secret and revoke its certificate. Then run"
         }
         _ => {
-            "run `beanpole cluster rotate`. If that disk is destroyed or still in the cluster, run"
+            "run `beanpole cluster rotate`, after which fleets need new join tokens. If that disk is destroyed or still in the cluster, run"
         }
     };
     advice(
