@@ -83,7 +83,7 @@ impl Reason {
     pub(super) fn explanation(self) -> &'static str {
         match self {
             Self::JobSize => {
-                "the body exceeds the maximum job size (-z). Send less, or raise -z on all members"
+                "the body exceeds the maximum job size (-z). Send less, or raise `job_size_max` on all members"
             }
             Self::Malformed => {
                 "unknown or malformed command, for example with an invalid tube name"

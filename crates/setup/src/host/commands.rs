@@ -7,7 +7,7 @@ use super::intent::{Backup, Decision, Intent, Join, KeySource, Offered, Restore,
 use super::lock::HostLock;
 use super::neighbors;
 use super::plan::plan;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, start_command};
 use super::state::{HostState, Queue};
 use crate::cluster::Cluster;
 use crate::configuration::MemberAddress;
@@ -20,7 +20,6 @@ use crate::trust::Lineage;
 use beanpole_peers::Fate;
 use beanpole_protocol::admin::{Reply, SealedKeys};
 use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::shell;
 use beanpole_tls::KeyFiles;
 
 /// The flags of the commands. Each uses its own.
@@ -139,10 +138,9 @@ impl HostLock {
             _ if is_fresh => Cluster::find_once(token).await?,
             _ => Cluster::find_once(token).await.map_err(|error| {
                 SetupError::Refused(format!(
-                    "cannot check the data in {} against the token's cluster: {error}. To start it as it is, run \
-                     `beanpole --config {}`",
+                    "cannot check the data in {} against the token's cluster: {error}. To start it as it is, run `{}`",
                     layout.data_dir.display(),
-                    shell::word(layout.config.display())
+                    start_command(layout)
                 ))
             })?,
         };

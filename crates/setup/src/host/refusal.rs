@@ -139,7 +139,7 @@ impl Refusal {
             Self::RestoredBefore(how) => format!(
                 "this member was already restored {how}: pass --again to set its data aside and restore anew, or start \
                  it with `{}`",
-                if layout.is_service { "systemctl start beanpole".to_owned() } else { format!("beanpole --config {}", shell::word(&config)) }
+                start_command(layout)
             ),
             Self::DeclaredForRestore => "this is a declared member: pass --address and --no-start, and see Lost disks in \
                  docs/DECLARED.md. If it no longer is one, delete declared.toml in its data directory".to_owned(),
@@ -161,5 +161,13 @@ impl Refusal {
                 "{config} names another data directory than {dir}: move the directory back, or pass --to DIR"
             ),
         }
+    }
+}
+
+/// The command that starts a member with the data that it has.
+pub(super) fn start_command(layout: &Layout) -> String {
+    match layout.is_service {
+        true => "systemctl start beanpole".to_owned(),
+        false => format!("beanpole --config {}", shell::word(layout.config.display())),
     }
 }
