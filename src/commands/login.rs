@@ -8,7 +8,7 @@ use serde_json::json;
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
 use super::declared::DeclaredArguments;
 use super::exit::{Step, print, setup_failed, usage};
-use super::replaced_profile::ReplacedProfile;
+use super::replaced_profile::warn_if_replaced;
 use super::values::TOKEN_HELP;
 use beanpole_setup::{JoinToken, Profile, Role, SetupError};
 
@@ -37,10 +37,15 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         let dir = profile_dir(&self.profile).map_err(usage)?;
-        let replaced = ReplacedProfile::in_dir(&dir, "your login");
-        let mut profile = block_on(self.join(&dir, &replaced)).map_err(setup_failed)?;
+        let before = Profile::open(dir.clone()).ok();
+        let mut profile = block_on(self.join(&dir)).map_err(setup_failed)?;
         profile.keep_addresses(&self.server).map_err(setup_failed)?;
-        replaced.warn(&profile, "log in again with --profile and a new name");
+        warn_if_replaced(
+            before,
+            &profile,
+            "your login",
+            "log in again with --profile and a new name",
+        );
         let (name, dir) = (profile.credentials.name(), dir.display().to_string());
         print(&match self.json {
             true => format!("{}\n", json!({"name": name, "profile": dir})),
@@ -49,17 +54,12 @@ impl Arguments {
         Ok(())
     }
 
-    async fn join(
-        &self,
-        dir: &Path,
-        replaced: &ReplacedProfile<'_>,
-    ) -> Result<Profile, SetupError> {
+    async fn join(&self, dir: &Path) -> Result<Profile, SetupError> {
         if let Some(access) = self.declared.access()? {
             return Profile::declare_patiently(dir, &access, false, false).await;
         }
         let token = self.token.as_deref().expect("clap requires it without --peers");
-        let token = JoinToken::read(token, Role::Admin)?.through(&self.server);
-        replaced.confirm(&token, "to keep both logins, add --profile and a new name")?;
-        Profile::join(dir.to_owned(), &token).await
+        Profile::join(dir.to_owned(), &JoinToken::read(token, Role::Admin)?.through(&self.server))
+            .await
     }
 }

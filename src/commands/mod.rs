@@ -39,7 +39,6 @@ mod point;
 mod preflight;
 #[cfg(test)]
 mod printed_tests;
-mod question;
 mod recover;
 mod replaced_profile;
 mod restore;

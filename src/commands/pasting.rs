@@ -6,10 +6,8 @@ use super::connection::variable;
 use beanpole_system::shell;
 
 /// The commands whose messages are about the cluster that their options name.
-const COMMANDS: [&str; 11] = [
-    "cluster", "tube", "token", "top", "console", "backup", "join", "restore", "recover", "move",
-    "import",
-];
+const COMMANDS: [&str; 10] =
+    ["cluster", "tube", "token", "top", "console", "backup", "join", "restore", "move", "import"];
 
 const LOCAL: [&str; 2] = ["data_dir", "config"];
 
@@ -30,14 +28,6 @@ pub(super) fn remember_connection(line: &ArgMatches) {
     let has_other_target = ["move", "import"].contains(&name) && typed("to").is_some();
     if has_other_target {
         return shell::set_connection(option("profile", "TARGET"), true);
-    }
-    let recovery = if name == "recover" {
-        Some(matches)
-    } else {
-        matches.subcommand().filter(|it| it.0 == "recover").map(|it| it.1)
-    };
-    if let Some(new_dir) = recovery.and_then(|it| value(it, "to")) {
-        return shell::set_connection(option("data_dir", &new_dir), false);
     }
     if let Some(local) = LOCAL.into_iter().find_map(typed) {
         return shell::set_connection(local, false);

@@ -358,7 +358,7 @@ fn a_recovery_shows_that_a_damaged_survivor_is_newer_than_a_stale_one() {
     (1..3).for_each(|host| scene.kill(host));
     let [damaged, stale] = [1, 2].map(|host| {
         let said = scene.hosts[host].run(&format!("cluster recover {MEMBER} --foreground")).stderr;
-        let (_, rest) = said.split_once("ends at entry ").expect(&said);
+        let (_, rest) = said.split_once(" at entry ").expect(&said);
         rest.split('.').next().unwrap().parse::<u64>().unwrap()
     });
     assert!(damaged > stale, "{damaged}, {stale}");

@@ -44,6 +44,12 @@ pub fn with_connection(message: &str) -> String {
     CONNECTION.get().map_or_else(|| message.to_owned(), |it| it.add_to(message))
 }
 
+/// Like [`with_connection`], for a message about the server in another data directory.
+pub fn with_data_dir(message: &str, dir: &std::path::Path) -> String {
+    Connection { options: format!("--data-dir {}", word(dir.display())), is_remote: false }
+        .add_to(message)
+}
+
 impl Connection {
     fn add_to(&self, message: &str) -> String {
         const START: &str = "`beanpole ";

@@ -23,7 +23,7 @@ use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, say_now, setup_failed, usage};
-use super::replaced_profile::ReplacedProfile;
+use super::replaced_profile::warn_if_replaced;
 use super::values::{TOKEN_HELP, seconds_up_to};
 use super::without_root::confirm_client;
 use crate::http::MetricsPort;
@@ -300,10 +300,9 @@ impl Arguments {
         is_service: bool,
     ) -> Result<(), Failure> {
         let before = FailAfter::saved_in(dir).ok();
-        let replaced = ReplacedProfile::in_dir(dir, "this agent's access");
-        replaced.confirm(token, "run this command on the host that was invited")?;
+        let replaced = Profile::open(dir.to_owned()).ok();
         let profile = block_on(Profile::join_or_move(dir.to_owned(), token, self.force))?;
-        replaced.warn(&profile, "invite this host again");
+        warn_if_replaced(replaced, &profile, "this agent's access", "invite this host again");
         self.fail_after.map(|it| it.save_in(dir)).transpose()?;
         let warning = reach::probe(&profile).map_err(AgentError::from)?;
         if is_service {

@@ -13,6 +13,7 @@ use beanpole_queue::{
 use beanpole_runs::{RunRemains, RunState, RunUid, Tombstones};
 use beanpole_storage::checkpoint::CheckpointRemains;
 use beanpole_storage::error::{Context, Part, StorageError};
+use beanpole_storage::wal::EntryId;
 use beanpole_storage::wal::remains::{Content, Remnant};
 use beanpole_system::memory::Memory;
 use bytes::Bytes;
@@ -37,8 +38,8 @@ pub struct Salvaged<'a> {
     backup: Backup,
     /// The last note in the log.
     pub note: Option<Bytes>,
-    /// The index of the last entry that the member has received.
-    pub last_index: u64,
+    /// The last entry that the member has received.
+    pub last_entry: EntryId,
     /// The time up to which the outcomes of all commands are known.
     pub certain_to: Option<LogicalTime>,
     /// The jobs that are known to be lost.
@@ -74,11 +75,11 @@ impl Salvage {
         let certain = replayed.as_ref().map_or(0, |replayed| replayed.remnants);
         let mut remains = Remains::default();
         let mut note = None;
-        let mut last_logged = 0;
+        let mut last_logged = None;
         for (position, remnant) in self.log.remnants().enumerate() {
             let content = remnant?.content;
             if let Content::Entry(id, _) = &content {
-                last_logged = id.index;
+                last_logged = Some(*id);
             }
             match content {
                 Content::Note(bytes) => note = Some(bytes),
@@ -108,7 +109,7 @@ impl Salvage {
             remains,
             backup: Backup::default(),
             note,
-            last_index: last_logged.max(self.checkpoints.first().copied().unwrap_or(0)),
+            last_entry: self.last_entry(last_logged),
             certain_to,
             lost: Vec::new(),
             unnamed: 0,
@@ -116,6 +117,13 @@ impl Salvage {
             doubts: Doubts::default(),
         };
         salvaged.look()
+    }
+
+    /// A checkpoint from another member can be ahead of the log.
+    fn last_entry(&self, last_logged: Option<EntryId>) -> EntryId {
+        let of_checkpoint = self.checkpoints.iter().find_map(|index| self.meta_of(*index));
+        let known = last_logged.into_iter().chain(of_checkpoint.map(|meta| meta.applied));
+        known.max_by_key(|id| (id.term, id.index)).unwrap_or_default()
     }
 
     /// The records in the intact parts of all checkpoints, newest first.

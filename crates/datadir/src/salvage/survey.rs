@@ -120,9 +120,7 @@ impl Salvage {
         let salvage = Self::open(dir, |_, _| Ok(None), None).ok()?;
         let checkpoints = salvage.checkpoints(None);
         let of_checkpoint = |index: u64| {
-            let reader = checkpoints.read(salvage.owner.cluster, index).ok()?;
-            let meta: SnapshotMeta = codec::decode("checkpoint", &reader.info().head.meta).ok()?;
-            Some((index, meta.membership.addresses.into_values().collect()))
+            Some((index, salvage.meta_of(index)?.membership.addresses.into_values().collect()))
         };
         let of_log =
             salvage.log.remnants().map_while(Result::ok).filter_map(|it| match it.content {
@@ -136,6 +134,12 @@ impl Salvage {
             .filter_map(of_checkpoint)
             .chain(of_log);
         all.max_by_key(|(index, _)| *index).map(|(_, addresses)| addresses)
+    }
+
+    /// `None` if the header of that checkpoint cannot be read.
+    pub(super) fn meta_of(&self, index: u64) -> Option<SnapshotMeta> {
+        let reader = self.checkpoints(None).read(self.owner.cluster, index).ok()?;
+        codec::decode("checkpoint", &reader.info().head.meta).ok()
     }
 
     /// The cluster to which the directory belongs.

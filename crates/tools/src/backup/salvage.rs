@@ -63,10 +63,11 @@ pub(super) fn recover_member(
         }
         // That time says nothing about which member is newer: damage to one old file sets it far back.
         say(&format!(
-            "A recovery would keep {} jobs, and this member's log ends at entry {}. If the data of several members is left, \
-             recover the one with the highest entry.",
+            "A recovery would keep {} jobs, and this member's log ends in term {} at entry {}. If the data of several members is left, \
+             the newest has the highest term, and then the highest entry. Also compare any jobs that they report as missing.",
             salvaged.jobs(),
-            salvaged.last_index
+            salvaged.last_entry.term,
+            salvaged.last_entry.index
         ));
         Err(BackupError::NotConfirmed { at: utc(complete_to_ms), word })
     })?;
