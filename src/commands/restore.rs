@@ -297,8 +297,8 @@ fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFil
         (None, _) => None,
         (Some(_), None) => {
             return Err(failed(
-                "this backup contains no keys, because it was made by a release before 0.4.0 or of a server that \
-                     was set up by hand: repeat the command without --recovery-key",
+                "this backup contains no keys, because it was made by a release before 0.4.0, or of a server that \
+                     was set up by hand or had damaged key files: repeat the command without --recovery-key",
             ));
         }
         (Some(key), Some(sealed)) if key.id() != sealed.key_id => {

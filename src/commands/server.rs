@@ -160,7 +160,7 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     if has_lost_its_settings(arguments, &loaded.config) {
         return Err(usage(
             "the configuration file is empty, so this server would ignore the queue in /var/lib/beanpole, and keep new jobs \
-             only in memory: put its settings back, or at least `data_dir`",
+             only in memory: put its settings back, or at least `data_dir` and `listen`",
         ));
     }
     if arguments.check_config {

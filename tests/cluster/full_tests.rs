@@ -213,17 +213,29 @@ fn a_leader_with_a_full_disk_hands_over() {
 #[ignore = "long: .ci/run long"]
 fn a_member_with_space_does_not_fill_the_disks_of_its_quorum() {
     let _alone = alone();
+    fill_and_drain(false);
+    fill_and_drain(true);
+}
+
+/// Two followers have small disks. One that is frozen reports no shortage, but cannot take the other's place.
+fn fill_and_drain(is_one_frozen: bool) {
     let disks: Vec<_> = match (0..2).map(|_| LoopDisk::mount(DISK_BYTES)).collect() {
         Ok(disks) => disks,
         Err(why) => return left_out(&format!("the fault full-disk: {why}")),
     };
     let (first, _server) = Machine::created("--memory 96M");
-    let _others = Vec::from_iter(disks.iter().map(|disk| {
+    let others = Vec::from_iter(disks.iter().map(|disk| {
         let host = Machine::new();
-        std::os::unix::fs::symlink(disk.path(), host.path("beanpole")).unwrap();
+        std::os::unix::fs::symlink(disk.path(), host.path("beanpole")).expect("it is ours");
         (host.join(&first, "--memory 96M"), host)
     }));
-    let mut client = Client::unix(&first.data().join("client.sock")).unwrap();
+    if is_one_frozen {
+        others[1].0.signal(rustix::process::Signal::STOP).expect("it runs");
+        wait_until("it is missed", PATIENCE, || {
+            first.output("cluster status").contains("cannot reach")
+        });
+    }
+    let mut client = Client::unix(&first.data().join("client.sock")).expect("it listens");
     let (mut jobs, mut refusals) = (0, 0);
     // Checkpoints free some space after the first refusals, so this goes on for five seconds of them.
     while refusals < 100 {
@@ -239,8 +251,9 @@ fn a_member_with_space_does_not_fill_the_disks_of_its_quorum() {
         }
     }
     assert!(jobs > 500, "only {jobs} jobs fit");
+    assert!(first.output("cluster status").contains("is full, so it refuses puts"));
     (1..=jobs).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
     wait_until("puts are accepted again", PATIENCE, || {
-        client.put("0 0 1000", &BODY).unwrap().starts_with("INSERTED")
+        client.put("0 0 1000", &BODY).expect("it serves").starts_with("INSERTED")
     });
 }

@@ -118,7 +118,7 @@ fn each_way_to_restore_a_backup_from_before_a_rotation_leads_to_a_working_cluste
     assert!(heir.log().contains("elsewhere, and repeat this command without --recovery-key"));
     std::fs::rename(heir.data(), heir.path("elsewhere")).unwrap();
     let _server = heir.serve(&restore, FOUNDED);
-    assert!(heir.log().contains("no key can prevent that, so invite them again"));
+    assert!(heir.log().contains("its `credentials`, or invite them again"));
     app.machine.output(&format!("agent --join {} --foreground", heir.invite(AGENT_INVITATION)));
     app.put();
 }

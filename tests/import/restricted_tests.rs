@@ -323,6 +323,7 @@ fn jobs_that_the_target_refuses_to_bury_arrive_once_and_are_named() {
     for advice in ended.stderr.split('`').filter_map(|it| it.strip_prefix("beanpole tube ")) {
         // At the wrong server, the ids alone would select jobs of any tube.
         let ids = advice.strip_prefix("bury 'mail.out' ").expect("it names the tube");
+        let ids = ids.strip_suffix(" --profile TARGET").expect("it spares the default cluster");
         to.tube(&format!("bury mail.out {ids}"));
     }
     let stats = worker.ask("stats-tube mail.out").expect("it serves");

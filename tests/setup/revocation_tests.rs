@@ -126,7 +126,9 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
     let report = home.output("token revoke bob");
     assert!(report.starts_with("revoked bob\nan administrator may"), "{report}");
     assert!(
-        report.contains("run `beanpole cluster rotate`\nbob was ") && report.lines().count() == 3,
+        report.contains(
+            "run `beanpole cluster rotate`, after which fleets need new join tokens\nbob was "
+        ) && report.lines().count() == 3,
         "{report}"
     );
     let successor = member.log_in("--admin bob");

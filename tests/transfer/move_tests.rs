@@ -219,7 +219,7 @@ fn a_staged_batch_is_shown_and_outlives_its_source_and_a_restart() {
     wait_until("the batch to count as interrupted", PATIENCE, || {
         scene.run("cluster status").stdout.contains("interrupted")
     });
-    scene.expect("cluster status", 0, &format!("run `beanpole {line}`"));
+    scene.expect("cluster status", 0, &format!("run `beanpole {line} --data-dir "));
     scene.expect(
         &format!("move --to {}", server.address()),
         1,

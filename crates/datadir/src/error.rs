@@ -97,7 +97,7 @@ impl OpenError {
 
     /// True if any file is damaged or lost.
     pub fn is_damage(&self) -> bool {
-        let is_any_file = matches!(self, Self::Storage(error) if error.is_damage());
+        let is_any_file = matches!(self, Self::Storage(error) if error.is_damage() || matches!(error.fault, Fault::NoIdentity { .. }));
         is_any_file || self.is_repairable() || self.is_damaged_log()
     }
 

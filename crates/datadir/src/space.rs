@@ -25,6 +25,9 @@ const SLACK_BYTES: u64 = 1 << 20;
 const PLENTY_BYTES: u64 = 4 << 30;
 const READING_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// A nearly full disk refuses puts in bursts. It counts as full for this long, so that a check each minute sees it.
+const REPORTED_SECONDS: u64 = 90;
+
 /// The space that will be needed, and that is reserved already, bytes.
 #[derive(Clone, Copy, Debug, Default)]
 struct SpaceNeeds {
@@ -181,6 +184,8 @@ pub(crate) struct FreeSpace {
     /// A put was refused since the last measurement.
     has_refused: AtomicBool,
     is_short: AtomicBool,
+    /// The boot time until which the last shortage is reported, seconds.
+    reported_until: AtomicU64,
     of_quorum: QuorumAllowance,
 }
 
@@ -194,6 +199,9 @@ impl FreeSpace {
         self.left_bytes.store(left_bytes, Ordering::Relaxed);
         let has_refused = self.has_refused.swap(false, Ordering::Relaxed);
         self.is_short.store(left_bytes < 0 || has_refused, Ordering::Relaxed);
+        if has_refused {
+            self.reported_until.store(since_boot().as_secs() + REPORTED_SECONDS, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn left_bytes(&self) -> u64 {
@@ -262,6 +270,13 @@ impl StorageGauges {
     /// True if there is any space for new jobs.
     pub fn has_room(&self) -> bool {
         self.left_bytes() != Some(0)
+    }
+
+    /// True if a put was refused recently, and there is still less free space than twice what puts leave alone.
+    pub fn keeps_running_out(&self) -> bool {
+        let (free, kept) = self.free_and_kept_bytes();
+        free / 2 < kept
+            && since_boot().as_secs() < self.space.reported_until.load(Ordering::Relaxed)
     }
 
     /// The free space at the last measurement, and the part of it that puts leave alone, bytes.

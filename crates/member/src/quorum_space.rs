@@ -11,9 +11,16 @@ use crate::roster::Members;
 /// A member reports its space only while that is low, so a report that is not repeated ends after this time.
 pub const REPORT_LIFE: Duration = Duration::from_secs(1);
 
+/// A member counts toward a quorum for this long after it has shown that it writes its log.
+const WRITING_LIFE: Duration = Duration::from_secs(2);
+
 /// The recent reports of other members.
 #[derive(Debug, Default)]
-pub struct SpaceReports(BTreeMap<u64, Report>);
+pub struct SpaceReports {
+    shortages: BTreeMap<u64, Report>,
+    /// When each member has last shown that it writes its log. A frozen one reports no shortage, but is of no use.
+    writing_at: BTreeMap<u64, Duration>,
+}
 
 #[derive(Debug)]
 struct Report {
@@ -24,18 +31,23 @@ struct Report {
 impl SpaceReports {
     /// Adds a report, and forgets those that have ended by the boot time `now`.
     pub fn note(&mut self, member: u64, left_bytes: u64, now: Duration) {
-        self.0.retain(|_, report| now < report.at + REPORT_LIFE);
-        self.0.insert(member, Report { left_bytes, at: now });
+        self.shortages.retain(|_, report| now < report.at + REPORT_LIFE);
+        self.shortages.insert(member, Report { left_bytes, at: now });
+    }
+
+    /// Notes that a member's log has advanced, or is complete.
+    pub fn note_writing(&mut self, member: u64, now: Duration) {
+        self.writing_at.retain(|_, at| now < *at + WRITING_LIFE);
+        self.writing_at.insert(member, now);
     }
 
     /// The most bytes that each member of some running quorum has left. `None` if one such quorum has reported no
     /// shortage, or if there is none.
-    pub fn left_at_quorum(
-        &self,
-        voters: &Members,
-        is_running: impl Fn(u64) -> bool,
-    ) -> Option<u64> {
-        let left = |id: &u64| self.0.get(id).map_or(u64::MAX, |report| report.left_bytes);
+    pub fn left_at_quorum(&self, voters: &Members, own: u64, now: Duration) -> Option<u64> {
+        let is_writing =
+            |id: u64| self.writing_at.get(&id).is_some_and(|at| now < *at + WRITING_LIFE);
+        let is_running = |id: u64| id == own || is_writing(id);
+        let left = |id: &u64| self.shortages.get(id).map_or(u64::MAX, |report| report.left_bytes);
         let mut running = Vec::from_iter(voters.iter().filter(|id| is_running(**id)).map(left));
         running.sort_unstable();
         running.into_iter().nth_back(voters.len() / 2).filter(|bytes| *bytes < u64::MAX)
@@ -61,8 +73,14 @@ mod tests {
         ] {
             let mut reports = SpaceReports::default();
             reports.note(3, 1, Duration::ZERO);
-            reported.iter().for_each(|(member, left)| reports.note(*member, *left, REPORT_LIFE));
-            let left = reports.left_at_quorum(&(1..=voters).collect(), |id| !stopped.contains(&id));
+            reported.iter().for_each(|(member, left)| reports.note(*member, *left, WRITING_LIFE));
+            for id in 2..=voters {
+                reports.note_writing(
+                    id,
+                    if stopped.contains(&id) { Duration::ZERO } else { WRITING_LIFE },
+                );
+            }
+            let left = reports.left_at_quorum(&(1..=voters).collect(), 1, WRITING_LIFE);
             assert_eq!(left, expected, "{voters}, {stopped:?}, {reported:?}");
         }
     }

@@ -149,7 +149,7 @@ pub fn newest_in(dir: &Path) -> Result<PathBuf, BackupError> {
     if !has_keys(&newest) && paths.clone().any(|it| has_keys(&it)) {
         say(&format!(
             "warning: {} has no keys, unlike earlier backups here. It may come from a reinstalled host that was no \
-             member, so compare their jobs with `beanpole backup check`",
+             member, so compare their jobs with `beanpole backup check`\n",
             newest.display()
         ));
     }

@@ -69,6 +69,11 @@ pub(super) fn recover_member(
             salvaged.last_entry.term,
             salvaged.last_entry.index
         ));
+        if salvaged.certain_to.is_none() {
+            say(
+                "The time below is early only because of the damage. Do not choose a member by it.",
+            );
+        }
         Err(BackupError::NotConfirmed { at: utc(complete_to_ms), word })
     })?;
     Ok(Restored { complete_to_ms, ..made })

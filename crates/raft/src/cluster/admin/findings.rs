@@ -191,7 +191,8 @@ impl Cluster {
             let text = format!("member {member} cannot catch up: {why}");
             return Some(ProblemKind::DiskFull.found(text, SNAPSHOT_FIX));
         }
-        if health == DiskHealth::Full || !self.store.gauges.has_room() {
+        let gauges = &self.store.gauges;
+        if health == DiskHealth::Full || !gauges.has_room() || gauges.keeps_running_out() {
             let text = format!("the disk of member {member} is full, so it refuses puts");
             let fix = if health == DiskHealth::Full { BLOCKED_FIX } else { FULL_FIX };
             return Some(ProblemKind::DiskFull.found(text, fix));

@@ -21,6 +21,7 @@ use crate::roles::Roles;
 use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_system::chain::Chain;
+use beanpole_system::clock::since_boot;
 use beanpole_system::{periodic, task};
 
 /// The time between two probes of a member.
@@ -150,6 +151,10 @@ impl Cluster {
     fn compare_logs(&self, member: u64, probe: &Probe) {
         if probe.witnessed > self.own_highest_index() {
             self.withdraw();
+        }
+        let has_advanced = Some(probe.durable) > self.rollbacks.highest(member);
+        if has_advanced || probe.durable >= self.replica.applied_index() {
+            self.space_reports.lock().note_writing(member, since_boot());
         }
         self.rollbacks.reached(member, probe.durable);
         self.rollbacks.set(member, probe.is_rolled_back);

@@ -49,11 +49,10 @@ impl Cluster {
         report: SpaceReport,
     ) -> SpaceAnswer {
         let mut reports = self.space_reports.lock();
-        reports.note(sender, report.left_bytes, since_boot());
-        let is_running = |id: u64| id == self.member() || self.reachability.is_linked(id);
+        let (own, now) = (self.member(), since_boot());
+        reports.note(sender, report.left_bytes, now);
         let voters = self.roster_in_force().voters;
-        let left_bytes =
-            voters.iter().filter_map(|it| reports.left_at_quorum(it, is_running)).min();
+        let left_bytes = voters.iter().filter_map(|it| reports.left_at_quorum(it, own, now)).min();
         let allowance = self.store.gauges.quorum_allowance();
         allowance.set(left_bytes, REPORT_LIFE);
         SpaceAnswer { has_refused: allowance.has_refused() }
