@@ -261,11 +261,7 @@ impl Opened {
         let (port, identity, address, timing, info) =
             identify(meeting, member, store.owner.cluster);
         let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
-        let limits = PoolLimits { dial: timing.dial_limit(), silence: timing.link_silence_max() };
-        let dialled = Arc::clone(&reachability);
-        let links = LinkPool::new(&identity, limits, move |member, is_refused| {
-            dialled.dialled(member, is_refused);
-        });
+        let links = link_pool(&identity, &timing, Arc::clone(&reachability));
         let network = Network::new(&links, &clock, &log, &replica.awaited());
         let rollbacks = network.rollbacks();
         let machine = StateMachine::new(Arc::clone(&replica));
@@ -316,6 +312,11 @@ impl Opened {
         });
         Ok(Node::run(cluster, port, self.reads, self.upkeep))
     }
+}
+
+fn link_pool(us: &Arc<LocalIdentity>, timing: &Timing, dialled: Arc<Reachability>) -> LinkPool {
+    let limits = PoolLimits { dial: timing.dial_limit(), silence: timing.link_silence_max() };
+    LinkPool::new(us, limits, move |member, is_refused| dialled.dialled(member, is_refused))
 }
 
 /// What a member needs to meet others. Without a `[cluster]` table, its secret is random, so that

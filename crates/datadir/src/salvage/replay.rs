@@ -54,10 +54,10 @@ impl Salvage {
                     break;
                 }
                 let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
+                if batch.as_ref().is_some_and(|it| copies_damaged_job(&state.queue, it)) {
+                    break;
+                }
                 if let Some(batch) = batch {
-                    if copies_damaged_job(&state.queue, &batch) {
-                        break;
-                    }
                     // After a panic, the state is only dropped.
                     let apply = AssertUnwindSafe(|| state.queue.apply(&batch, &mut Nobody));
                     catch_unwind(apply).map_err(|_| OpenError::Apply { index: id.index })?;
