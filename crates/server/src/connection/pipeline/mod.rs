@@ -192,7 +192,9 @@ impl Pipeline {
 
     /// Takes the output, and the permit for a list in it. The caller must hold the permit until the list is sent.
     pub(super) fn take_output(&mut self) -> (BytesMut, Option<ListPass>) {
-        let output = self.output.split();
+        // The empty part of a split buffer would keep all of its memory, for as long as a worker runs its job.
+        let is_large = self.output.capacity() > OUTPUT_BYTES_KEPT_MAX;
+        let output = if is_large { std::mem::take(&mut self.output) } else { self.output.split() };
         let list = self.list.take();
         self.sent(0);
         (output, list)

@@ -24,6 +24,14 @@ fn memory_is_counted_during_a_burst_and_freed_after_it() {
     assert!(pipeline.pending.capacity() <= PENDING_KEPT_MAX);
 }
 
+#[test]
+fn a_channel_keeps_no_memory_of_a_large_reply() {
+    let mut pipeline = Pipeline::new(ConnectionNumber(1));
+    pipeline.output.extend_from_slice(&vec![0; 1 << 20]);
+    let (output, _) = pipeline.take_output();
+    assert!(output.freeze().is_unique());
+}
+
 fn take(pipeline: &mut Pipeline, command: Command) -> Option<Op> {
     pipeline.op(command.name(), command.try_into().expect("it is a change"), None, false)
 }
