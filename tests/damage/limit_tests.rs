@@ -1,8 +1,11 @@
 //! Where a repair has to wait or cannot help, nothing is given up, and the status says what to do.
 
 use std::fs;
+use std::process::Command;
 
-use super::scene::{Scene, Setup, expect_jobs, files, flip_job, put_jobs};
+use rustix::process::Signal;
+
+use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs};
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
 #[test]
@@ -315,20 +318,30 @@ fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
 #[test]
 #[ignore = "long: .ci/run damage"]
 fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
-    let machine = Machine::new();
-    let start = || machine.serve("-b data -l unix:socket", "ready, listening");
-    let client = || Client::unix(&machine.path("socket")).unwrap();
-    let mut server = start();
-    put_jobs(&mut client(), 1000);
-    files(&machine.path("data/wal"), "log-").iter().for_each(|it| fs::remove_file(it).unwrap());
-    wait_for_log(|| machine.log(), "found a damaged file");
-    let is_well = || machine.run("cluster status --fail-on problem -b data").code == Some(0);
-    let has_log = || !files(&machine.path("data/wal"), "log-").is_empty();
-    wait_until("a new segment is begun", PATIENCE, has_log);
-    wait_until("the damage has ended", PATIENCE, is_well);
-    server.kill();
-    let _server = start();
-    expect_jobs(&mut client(), 1000);
+    let faults =
+        ["rm wal/log-*", "rm wal/hard", "rm wal/*", "rm -r wal", "truncate -s 0 wal/log-*"];
+    for (fault, is_stopped) in faults.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let machine = Machine::new();
+        let start = || machine.serve("-b data -l unix:socket", "ready, listening");
+        let client = || Client::unix(&machine.path("socket")).unwrap();
+        let mut server = start();
+        put_jobs(&mut client(), 1000);
+        let done =
+            Command::new("sh").args(["-c", fault]).current_dir(machine.path("data")).status();
+        assert!(done.unwrap().success());
+        if is_stopped {
+            server.signal(Signal::TERM).unwrap();
+            assert!(server.wait_for_end(PATIENCE).unwrap().success(), "{fault}");
+        } else {
+            wait_for_log(|| machine.log(), "found a damaged file");
+            let is_well =
+                || machine.run("cluster status --fail-on problem -b data").code == Some(0);
+            wait_until("the damage has ended", PATIENCE, is_well);
+            server.kill();
+        }
+        let _server = start();
+        expect_jobs(&mut client(), 1000);
+    }
 }
 
 #[test]
@@ -338,9 +351,11 @@ fn a_salvage_gets_past_a_copy_of_an_unreadable_job() {
     let mut server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
     put_jobs(&mut Client::unix(&machine.path("socket")).unwrap(), 5000);
     machine.output("backup --to backup -b data");
+    let copy = "tube copy default --id 3000 --to saved --yes -b data";
+    machine.output(copy);
     flip_job(&machine.path("data"), 3000);
-    machine.run("tube copy default --id 3000 --to saved --yes -b data");
-    server.wait_for_end(PATIENCE).expect("it cannot apply the copy");
+    assert!(machine.run(copy).stdout.contains("job 3000 cannot be copied"));
+    server.kill();
     assert_eq!(machine.json("recover --from data --to new")["jobs"], 4999);
 }
 

@@ -200,6 +200,17 @@ fn running_members_replace_their_damaged_logs_before_a_power_failure() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn a_member_repairs_its_log_before_it_restarts_for_a_run_file() {
+    let mut scene = Scene::filled(Setup::Created);
+    files(&scene.hosts[1].data().join("wal"), "log-").iter().for_each(|it| flip_bit(it, 50));
+    let run = scene.flip(1);
+    scene.hosts[1].run(&format!("tube job {} {MEMBER}", scene.cold_job()));
+    scene.until_set_aside(1, &run);
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn ten_times_the_backlog_is_repaired_within_the_memory_budget() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs *= 10;

@@ -46,6 +46,12 @@ impl QuorumAllowance {
         refused_at.is_some_and(|at| since_boot() < at + REFUSAL_LIFE)
     }
 
+    /// Whether it has no space left.
+    pub fn is_used_up(&self) -> bool {
+        let limit = self.0.lock();
+        limit.as_ref().is_some_and(|it| since_boot() < it.ends_at && it.bytes == 0)
+    }
+
     /// Takes `bytes` for a put. Returns false if there is too little.
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let mut limit = self.0.lock();

@@ -38,7 +38,7 @@ const TRUST: Duration = Duration::from_secs(60);
 /// The time between two checks whether a damaged file is still needed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time between two checks whether all files of the log exist.
+/// The time between two checks whether all files of the log exist and have their lengths.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Scrubber {
         tokio::join!(
             self.check_suspects(),
             self.check_daily(),
-            self.find_deleted_segments(),
+            self.find_lost_segments(),
             self.review()
         );
     }
@@ -105,12 +105,12 @@ impl Scrubber {
         }
     }
 
-    /// People free a full disk by deleting "log files", and writes to an open file still succeed after that.
-    async fn find_deleted_segments(&self) {
+    /// People free a full disk by deleting or emptying "log files", and writes to an open file still succeed after that.
+    async fn find_lost_segments(&self) {
         loop {
             periodic::next(LISTING_INTERVAL).await;
-            let deleted = self.blocking(|it| it.segments.deleted()).await;
-            deleted.into_iter().for_each(|it| self.damage.suspects.add(DataFile::Segment(it)));
+            let suspects = self.blocking(|it| it.segments.suspects()).await;
+            suspects.into_iter().for_each(|it| self.damage.suspects.add(DataFile::Segment(it)));
         }
     }
 
@@ -164,9 +164,14 @@ impl Scrubber {
     }
 
     async fn read(&self, file: DataFile, pause: Duration) -> Result<(), StorageError> {
-        let (files, unwritten_from) = (self.damage.files.clone(), self.segments.unwritten_from());
-        let begin = move || files.check(file, &files.path(file), unwritten_from);
-        let mut unfinished = Some(offload::blocking(begin).await?);
+        let begin = move |it: &Self| {
+            if file.is_segment() {
+                it.segments.verify_manifest()?;
+            }
+            let files = &it.damage.files;
+            files.check(file, &files.path(file), it.segments.unwritten_from())
+        };
+        let mut unfinished = Some(self.blocking(begin).await?);
         while let Some(mut check) = unfinished {
             sleep(pause).await;
             // The other thread also closes the file, which frees its blocks if it was removed.

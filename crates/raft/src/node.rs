@@ -267,7 +267,7 @@ impl Opened {
         let machine = StateMachine::new(Arc::clone(&replica));
         let raft = Raft::new(member, Arc::new(config(&timing)?), network, log.clone(), machine);
         let raft = raft.await.map_err(failed)?;
-        begin(&raft, member, address.as_deref()).await?;
+        begin(&raft, member, address.as_deref()).await.inspect_err(|_| store.undo_start())?;
         let cluster = Arc::new(Cluster {
             inbox: Arc::default(),
             leadership: Leadership::default(),
@@ -439,6 +439,7 @@ impl Node {
 
     /// Stops the member. Everything acknowledged is on disk; ops without an answer may be lost.
     pub async fn stop(self) {
+        self.cluster.finish_repair_of_log().await;
         self.cluster.say_goodbye().await;
         self.abort_tasks();
         if let Err(error) = self.cluster.raft.shutdown().await {

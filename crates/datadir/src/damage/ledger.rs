@@ -174,10 +174,15 @@ impl Damage {
         }
         reached("damage found");
         tracing::error!(target: "beanpole", "found a damaged file: {}", Chain(error));
+        // A cleanup script may take segments for log files, which says nothing about the disk.
+        let is_deleted_log =
+            file.is_segment() && self.files.length(&self.files.path(file)).is_none();
         self.change(|record| {
             if record.damaged.is_empty() {
                 record.fatal_reads = 0;
-                record.count_incident(self.now());
+                if !is_deleted_log {
+                    record.count_incident(self.now());
+                }
             }
             if record.damaged.len() == FILES_MAX {
                 record.damaged.pop_last();

@@ -11,8 +11,9 @@ use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const LAST_RESORT: &str = "give up an unreadable job that keeps blocking the workers: stop them and their agents, and run \
-                           `beanpole tube clear --id ID`. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
+const LAST_RESORT: &str = "give up an unreadable job that keeps blocking the workers: stop them and their agents, and repeat \
+                           `beanpole tube clear --id ID` until it has deleted the job, which stays reserved for up to a minute. The \
+                           problem ends once the other jobs of that file are finished. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
                            recover --from DIR --to NEW`, or restore a backup. See docs/DAMAGE.md";
 
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl Obstacle {
                  while it was away, {replace}"
             ),
             Self::Disk(_) => format!(
-                "free disk space, and the repair continues within a minute. Otherwise, move it to a larger disk: {replace}"
+                "free disk space outside of its data directory, and the repair continues within a minute. Otherwise, move it to a larger disk: {replace}"
             ),
             Self::Quorum(_) => {
                 "start or add another member, or restart this one if clients can wait for it"
@@ -107,6 +108,12 @@ pub(super) fn problems(
             None => {
                 ("is repairing itself".to_owned(), "wait, and check its disk for errors".to_owned())
             }
+            Some(obstacle @ Obstacle::Disk(_)) if damage.peers().is_empty() => (
+                obstacle.to_string(),
+                "free disk space outside of its data directory. Keep the server running until this problem has ended, \
+                 because only its memory may have the jobs"
+                    .to_owned(),
+            ),
             Some(obstacle) => (obstacle.to_string(), obstacle.fix(member, setup)),
         };
         ProblemKind::Damaged.found(format!("{found}, and {state}"), &fix)

@@ -319,10 +319,11 @@ impl Admission {
     fn tell_of_ends(&self, facts: &MemberFacts) {
         let has_memory = self.memory.jobs_room() >= self.memory.jobs_limit() / RESUME_PART;
         let can_connect = !self.memory.connections.is_over();
+        let has_disk = facts.storage.has_room() && !facts.storage.quorum_allowance().is_used_up();
         for (refusals, has_room, what) in [
             (&self.without_memory, has_memory, "job memory is available again"),
             (&self.without_connection_memory, can_connect, "connection memory is available again"),
-            (&self.without_disk, facts.storage.has_room(), "disk space is available again"),
+            (&self.without_disk, has_disk, "disk space is available again"),
         ] {
             if let Some(spell) = refusals.end(facts.uptime(), has_room) {
                 let (refused, seconds) = (spell.count, spell.duration().as_secs());

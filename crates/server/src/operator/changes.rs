@@ -141,7 +141,7 @@ impl Operator {
     ) -> Result<Vec<JobId>, Refusal> {
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
         let is_copied = matches!(change, JobChange::CopyTo(_));
-        let (mut copied_bytes, mut cold_bodies) = (0, 0);
+        let (mut copied_bytes, mut cold_bodies, mut damaged) = (0, 0, None);
         self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
             let stays = match change {
                 JobChange::MoveTo(to) => to == queue.tube_of(job).as_str(),
@@ -157,6 +157,10 @@ impl Operator {
             {
                 return Take::Full;
             }
+            if is_copied && queue.inspect_body(job.body(), 0..usize::MAX).is_none() {
+                damaged = Some(id);
+                return Take::Full;
+            }
             jobs.push(id);
             if is_copied {
                 bodies.push(job.body().length());
@@ -166,6 +170,12 @@ impl Operator {
             Take::Taken
         })
         .await;
+        if let Some(JobId(id)) = damaged {
+            let why = format!(
+                "job {id} cannot be copied, because it is damaged: see `beanpole cluster status`"
+            );
+            return Err(Refusal::Request(why));
+        }
         // Jobs from the disk come into memory when they move.
         if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_) | JobChange::Retry { .. }) {
             self.require_room(&bodies).await?;
@@ -244,8 +254,12 @@ impl Operator {
         if !until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
             return Err(no_capacity("job memory is full"));
         }
-        match bodies.iter().all(|bytes| self.server.facts.storage.admits(*bytes as usize)) {
+        let storage = &self.server.facts.storage;
+        match bodies.iter().all(|bytes| storage.admits(*bytes as usize)) {
             true => Ok(()),
+            false if storage.quorum_allowance().has_refused() => {
+                Err(no_capacity("the disks of other members are full"))
+            }
             false => Err(no_capacity("the disk is full")),
         }
     }

@@ -5,6 +5,7 @@
 //! here, but in the log. The file has two slots that are written in turn, so that an incomplete write
 //! leaves the other one intact.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -55,12 +56,27 @@ pub(super) struct Hard {
 impl Hard {
     /// Creates the file for a log without segments. It is durable when this returns.
     pub(super) fn create(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
+        Self::create_with(disk, dir, owner, Manifest::default()).context(
+            Part::Log,
+            "create",
+            &dir.join(NAME),
+        )
+    }
+
+    /// Puts a new file with the same state in its place, and creates `dir` if that is missing. No write may be detached.
+    pub(super) fn recreate(&mut self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        disk.create_dir(dir)?;
+        *self = Self::create_with(disk, dir, self.owner, self.state)?;
+        Ok(())
+    }
+
+    fn create_with(disk: &dyn Disk, dir: &Path, owner: Owner, state: Manifest) -> io::Result<Self> {
         let path = dir.join(NAME);
         let mut contents = vec![0; FILE_BYTES];
-        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &Manifest::default()));
-        replace_file(disk, dir, NAME, &contents).context(Part::Log, "create", &path)?;
-        let file = disk.open(&path).context(Part::Log, "open", &path)?;
-        Ok(Self { path, file, owner, generation: 0, state: Manifest::default(), detached: None })
+        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &state));
+        replace_file(disk, dir, NAME, &contents)?;
+        let file = disk.open(&path)?;
+        Ok(Self { path, file, owner, generation: 0, state, detached: None })
     }
 
     /// Opens the file, and reads the newer of its valid slots.
@@ -71,7 +87,7 @@ impl Hard {
         for slot in 0..2 {
             let mut bytes = [0; SLOT_BYTES];
             match file.read_exact_at(&mut bytes, (slot * SLOT_STRIDE) as u64) {
-                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {}
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 read => {
                     read.context(Part::Log, "read", &path)?;
                     found = newer(found, decode(&bytes, &path)?);

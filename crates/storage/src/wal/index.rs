@@ -187,8 +187,9 @@ impl Index {
         self.next_sequence
     }
 
-    pub(super) fn segment_numbers(&self) -> Vec<u64> {
-        self.segments.iter().map(|segment| segment.number).collect()
+    /// The number and the length of each segment, oldest first.
+    pub(super) fn segment_lengths(&self) -> Vec<(u64, u64)> {
+        self.segments.iter().map(|segment| (segment.number, segment.bytes)).collect()
     }
 
     pub(super) fn oldest_segment(&self) -> Option<u64> {

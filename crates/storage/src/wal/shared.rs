@@ -424,6 +424,21 @@ impl Shared {
         }
     }
 
+    /// Whether somebody has deleted this file, or cut it to less than `bytes`.
+    pub(super) fn is_lost(&self, path: &Path, bytes: u64) -> bool {
+        match self.disk.open(path).and_then(|file| file.length()) {
+            Ok(length) => length < bytes,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
+    /// Forgets the spares that are lost, because a rollover to one of them would fail.
+    pub(super) fn forget_lost_spares(&self) {
+        let mut ready = std::mem::take(&mut self.spares.lock().ready);
+        ready.retain(|spare| !self.is_lost(&spare.path, spare.bytes));
+        self.spares.lock().ready.append(&mut ready);
+    }
+
     pub(super) fn is_retired(&self, segment: &Segment) -> bool {
         segment.number <= self.retired_upto.load(Ordering::Relaxed)
     }

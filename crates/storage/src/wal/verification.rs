@@ -1,11 +1,10 @@
 //! Rereads the segments of an open log. Damage that is found then can be purged, whereas a start has to refuse it.
 
-use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::hard::{self, Hard};
 use super::reader::{Scanner, lost_record};
 use super::record::Kind;
 use super::segment::{self, HEAD_BYTES, Head};
@@ -37,19 +36,26 @@ impl Segments {
 
     /// The segments that the next start would read.
     pub fn numbers(&self) -> Vec<u64> {
-        self.0.index.lock().segment_numbers()
+        self.0.index.lock().segment_lengths().into_iter().map(|(number, _)| number).collect()
     }
 
-    /// Those whose files are not found. They may also have just been purged. Blocks.
-    pub fn deleted(&self) -> Vec<u64> {
-        let mut numbers = self.numbers();
-        let names = match self.0.disk.list(&self.0.dir) {
-            Ok(names) => BTreeSet::from_iter(names),
-            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
-            Err(_) => return Vec::new(),
-        };
-        numbers.retain(|number| !names.contains(&segment::name(*number)));
-        numbers
+    /// Those whose files are deleted or cut short, and the newest one if the file `hard` is deleted or empty. They may
+    /// also have just been purged. Blocks.
+    pub fn suspects(&self) -> Vec<u64> {
+        let segments = self.0.index.lock().segment_lengths();
+        let newest = segments.last().map(|(number, _)| *number);
+        let is_lost = |name: &str, bytes: u64| self.0.is_lost(&self.0.dir.join(name), bytes);
+        let lost =
+            segments.iter().filter(|(number, bytes)| is_lost(&segment::name(*number), *bytes));
+        lost.map(|(number, _)| *number).chain(newest.filter(|_| is_lost(hard::NAME, 1))).collect()
+    }
+
+    /// Verifies the file `hard`, without which no segment can be read. Blocks.
+    ///
+    /// # Errors
+    /// `Fault::Damaged`, or an error of the disk.
+    pub fn verify_manifest(&self) -> Result<(), StorageError> {
+        Hard::open(&*self.0.disk, &self.0.dir, self.0.options.owner).map(drop)
     }
 
     /// The sequence of the first record that may not be written yet.
@@ -57,7 +63,8 @@ impl Segments {
         self.0.index.lock().next_sequence()
     }
 
-    /// Lets a purge remove a damaged segment: further entries go to another one, and its file is not reused.
+    /// Lets a purge remove a damaged segment: further entries go to another one, and its file is not reused. A lost
+    /// `hard` is written again then.
     pub fn retire(&self, number: u64) {
         self.0.retired_upto.fetch_max(number, Ordering::Relaxed);
     }

@@ -28,6 +28,10 @@ const SLOW_PAUSE: Duration = Duration::from_secs(5);
 /// The least time between two leadership transfers. A successor with a slow disk hands the leadership back.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(60);
 
+/// The longest that a shutdown waits to learn whether the log is damaged, and then for its repair.
+const LOG_CHECK_WAIT: Duration = Duration::from_millis(250);
+const LOG_REPAIR_WAIT: Duration = Duration::from_secs(20);
+
 /// The interval for ending idle loans, and for retrying to save the peers.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -91,6 +95,11 @@ struct Repair<'a> {
 impl Repair<'_> {
     /// Never completes: the damage ends, or the process does.
     async fn run(mut self) {
+        // One incident may have damaged the log too, and no start would get past that. The remedy then changes.
+        let needs_restart = self.remedy != Remedy::Checkpoint;
+        while needs_restart && !self.damage.verify(&self.cluster.store.verify_log()).await {
+            sleep(RETRY_PAUSE).await;
+        }
         loop {
             let result = match self.remedy {
                 Remedy::Checkpoint => self.write_checkpoint().await,
@@ -185,6 +194,22 @@ impl Cluster {
         let Some(damage) = self.store.damage() else { return Vec::new() };
         let setup = self.setup().unwrap_or(Setup::Manual);
         repair_state::problems(self.member(), setup, damage, self.repair.obstacle.lock().as_ref())
+    }
+
+    /// Lets a shutdown wait until checkpoints have replaced a damaged log, because only the memory has its jobs.
+    pub(crate) async fn finish_repair_of_log(&self) {
+        if timeout(LOG_CHECK_WAIT, self.store.is_log_damaged()).await != Ok(true) {
+            return;
+        }
+        tracing::warn!(target: "beanpole", "the log is damaged: saving the jobs before the shutdown");
+        let repaired = async {
+            while self.store.is_log_damaged().await {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        if timeout(LOG_REPAIR_WAIT, repaired).await.is_err() {
+            tracing::error!(target: "beanpole", "the log is still damaged, so the next start may fail. See docs/DAMAGE.md");
+        }
     }
 
     /// Has the leader write an empty entry. A checkpoint is named by its last entry, so an idle cluster needs a new one.

@@ -282,6 +282,7 @@ fn no_garbage_is_accepted_or_brings_recovery_down() {
 /// The segments of an open log that fail their verification.
 fn damaged_segments(disk: &SimDisk, segments: &Segments) -> Vec<u64> {
     let verify = |number| {
+        segments.verify_manifest().ok()?;
         let path = dir().join(Segments::file_name(number));
         let file = disk.open(&path).ok()?;
         let mut check =
@@ -322,6 +323,42 @@ fn an_open_log_finds_damage_in_any_segment_and_a_purge_ends_it() {
         bench.append(1, 49..150, 100);
         bench.append(1, 150..151, 100);
         assert!(damaged_segments(&disk, &segments).is_empty());
+
+        let next = open(&disk.kill());
+        assert_eq!(next.recovered.vote.as_deref(), Some(&b"kept"[..]));
+        assert_eq!(next.terms(48, 1000).len(), 103);
+    }
+}
+
+#[test]
+fn an_open_log_suspects_deleted_and_emptied_files_and_replaces_them() {
+    let faults: [fn(&SimDisk, &Path); 2] = [
+        |disk, path| assert!(disk.edit(path, Vec::clear)),
+        |disk, path| disk.remove(path).unwrap(),
+    ];
+    for (fault, prefix) in faults.into_iter().flat_map(|it| [(it, "hard"), (it, "log-"), (it, "")])
+    {
+        let disk = SimDisk::new();
+        let bench = open(&disk);
+        bench.vote("kept");
+        bench.append(1, 0..48, 100);
+        let segments = bench.wal.segments();
+        assert!(segments.suspects().is_empty());
+
+        let is_hit = |name: &&String| name.starts_with(prefix) && *name != "reserve";
+        disk.list(&dir())
+            .unwrap()
+            .iter()
+            .filter(is_hit)
+            .for_each(|it| fault(&disk, &dir().join(it)));
+        let newest = *segments.numbers().last().unwrap();
+        assert!(segments.suspects().contains(&newest), "{prefix}");
+        segments.retire(newest);
+        bench.append(1, 48..49, 100);
+        bench.wal.purge(id(1, 47));
+        bench.append(1, 49..150, 100);
+        bench.append(1, 150..151, 100);
+        assert!(segments.suspects().is_empty() && damaged_segments(&disk, &segments).is_empty());
 
         let next = open(&disk.kill());
         assert_eq!(next.recovered.vote.as_deref(), Some(&b"kept"[..]));

@@ -16,11 +16,12 @@ use super::{Content, Receipt, Room, SEAL_BYTES, Writer};
 use crate::blocks::DIRECT_BYTES_MAX;
 use crate::error::{Context, Part, StorageError};
 use crate::wal::EntryId;
+use crate::wal::hard::{self, Hard};
 use crate::wal::index::Event;
 use crate::wal::lanes::Write;
 use crate::wal::record::{self, Frame, Kind};
 use crate::wal::segment::{HEAD_BYTES, Head, Segment};
-use crate::wal::shared::Spare;
+use crate::wal::shared::{Shared, Spare};
 use beanpole_system::disk::{BLOCK_BYTES, is_full};
 
 /// The length of a segment for a long entry is a multiple of this.
@@ -80,9 +81,20 @@ impl Writer {
         self.shared.is_retired(&self.at.segment) && !self.shared.full.load(Ordering::Relaxed)
     }
 
-    /// Begins the next segment before this one is full.
+    /// Begins the next segment before this one is full. Whatever has damaged this one may have hit the other files too.
     pub(super) fn leave_segment(&mut self) -> Result<Room, StorageError> {
-        if self.detached > 0 { Ok(Room::Busy) } else { self.next_segment(0) }
+        if self.detached > 0 {
+            return Ok(Room::Busy);
+        }
+        let Shared { disk, dir, options, .. } = &*self.shared;
+        if Hard::open(&**disk, dir, options.owner).is_err() {
+            match self.hard.recreate(&**disk, dir) {
+                Err(error) if is_full(&error) => return Ok(Room::Missing),
+                created => created.context(Part::Log, "create", &dir.join(hard::NAME))?,
+            }
+        }
+        self.shared.forget_lost_spares();
+        self.next_segment(0)
     }
 
     /// Ends this segment, syncs it, and begins the next one, with space for a record of
