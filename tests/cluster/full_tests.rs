@@ -257,3 +257,50 @@ fn fill_and_drain(is_one_frozen: bool) {
         client.put("0 0 1000", &BODY).expect("it serves").starts_with("INSERTED")
     });
 }
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_member_may_not_stop_while_puts_need_its_disk_space() {
+    let _alone = alone();
+    let disk = match LoopDisk::mount(DISK_BYTES) {
+        Ok(disk) => disk,
+        Err(why) => return left_out(&format!("the fault full-disk: {why}")),
+    };
+    let ((first, _first), second, full) = (Machine::created(""), Machine::new(), Machine::new());
+    std::os::unix::fs::symlink(disk.path(), full.path("beanpole")).expect("it is ours");
+    let _others = [second.join(&first, ""), full.join(&first, "")];
+    let may_stop = |host: &Machine| host.run("cluster check").code == Some(0);
+    wait_until("any member may stop", PATIENCE, || may_stop(&second));
+    disk.fill().unwrap();
+    wait_for_log(|| second.run("cluster check").stdout, "the disk of member 3 is full");
+    assert!(!may_stop(&second) && may_stop(&full));
+    disk.drain().unwrap();
+    wait_until("it may stop again", PATIENCE, || may_stop(&second));
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_returning_member_needs_no_space_for_jobs_that_are_finished() {
+    let _alone = alone();
+    let disk = match LoopDisk::mount(DISK_BYTES / 2) {
+        Ok(disk) => disk,
+        Err(why) => return left_out(&format!("the fault full-disk: {why}")),
+    };
+    let ((first, _first), second) = (Machine::created("--memory 96M"), Machine::new());
+    let (small, _second) = (Machine::new(), second.join(&first, "--memory 96M"));
+    std::os::unix::fs::symlink(disk.path(), small.path("beanpole")).expect("it is ours");
+    small.join(&first, "--memory 96M").kill();
+    let mut client = Client::unix(&first.data().join("client.sock")).expect("it listens");
+    let jobs = DISK_BYTES / 2 / BODY.len() as u64;
+    for id in 1..=jobs {
+        assert_eq!(client.put("0 0 1000", &BODY).unwrap(), format!("INSERTED {id}"));
+    }
+    // The second checkpoint purges the log, so the returning member needs a snapshot.
+    for host in [&first, &second, &first, &second] {
+        client.expect("pause-tube default 0", "PAUSED");
+        let backup = host.command("backup --to -").stdout(std::process::Stdio::null()).status();
+        assert!(backup.unwrap().success());
+    }
+    (1..=jobs).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    let _server = small.serve("--config beanpole/member/config.toml", "ready, listening");
+}

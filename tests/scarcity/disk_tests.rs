@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::disk::{SmallDisk, with_small_btrfs, with_small_disk};
 use crate::support::{
-    Client, PATIENCE, Server, ServerOptions, Target, now, wait_for_log, wait_until,
+    Client, Machine, PATIENCE, Server, ServerOptions, Target, now, wait_for_log, wait_until,
 };
 
 const DISK_BYTES: u64 = 64 << 20;
@@ -120,6 +120,32 @@ fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
             put_until_taken(&mut client, &mut jobs, count / 4);
             put_until_full(&mut client, &mut jobs);
         }
+        expect_jobs(&mut client, &jobs);
+        server.restart();
+        expect_jobs(&mut server.connect(), &jobs);
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
+    with_small_disk(DISK_BYTES, "the full disk", |disk| {
+        let mut server = start(disk);
+        let (mut client, mut jobs) = (server.connect(), BTreeSet::new());
+        for count in [400, 1] {
+            put_until_taken(&mut client, &mut jobs, count);
+            Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
+        }
+        // The next checkpoint is larger than the reserve for it.
+        put_until_taken(&mut client, &mut jobs, 200);
+        disk.fill();
+        // Long names fill the log as quickly as hours of workers that only release their jobs.
+        let uses = Vec::from_iter((0..200).map(|tube| format!("use {tube:0>190}\r\n")));
+        for _ in 0..500 {
+            client.send(uses.concat().as_bytes()).unwrap();
+            uses.iter().for_each(|_| assert!(client.reply(PATIENCE).is_some(), "{}", server.log()));
+        }
+        expect_the_rest_works(&mut client, 1);
         expect_jobs(&mut client, &jobs);
         server.restart();
         expect_jobs(&mut server.connect(), &jobs);

@@ -1,4 +1,4 @@
-//! Decides when a checkpoint is due, and makes it.
+//! Makes a checkpoint when one is due.
 //!
 //! Entries are applied meanwhile: the state is frozen at one point and copied in slices between
 //! entries, and the background writer writes the file.
@@ -22,6 +22,7 @@ use beanpole_system::simulated::reached;
 use beanpole_system::{offload, task};
 use tokio::sync::{Notify, oneshot};
 
+use crate::checkpoint_due::{CheckpointLimits, Due, Usage};
 use crate::codec::{self, SnapshotMeta};
 use crate::cold::ColdRuns;
 use crate::history::{CheckpointMade, History};
@@ -32,18 +33,6 @@ use crate::snapshot::SnapshotSource;
 use crate::snapshot_source::{RunsToSend, Transfers};
 use crate::space::{DiskSpace, SpaceReading};
 use crate::state::{SharedState, State};
-
-/// A checkpoint is due when the log after the last one is so many times as long as that checkpoint.
-/// So checkpoints write at most an eighth of what the log writes.
-const LOG_PER_STATE: u64 = 8;
-
-/// A checkpoint is also due when the log after the last one has this part of the space left for
-/// puts. That log is removed only two checkpoints later, which has to be before the space is used
-/// up.
-const LEFT_PER_LOG: u64 = 2;
-
-/// On a full disk, a checkpoint must free at least so many bytes.
-const FREED_BYTES_MIN: u64 = 256 << 10;
 
 /// The least and the most space reserved for the next checkpoint, in case other programs fill the
 /// disk, bytes.
@@ -65,22 +54,6 @@ const RECALLED_JOBS_MAX: usize = 4096;
 
 /// The number of records copied between two entries.
 const SLICE_RECORDS: usize = 256;
-
-/// A checkpoint is due when one of these limits is reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CheckpointLimits {
-    /// The log after the last checkpoint has so many bytes, and eight times the bytes of that
-    /// checkpoint. By default 256 MiB.
-    pub log_bytes_min: u64,
-    /// The replay at a restart would cost as much as this many ops. By default 3 million.
-    pub replay_ops_max: u64,
-}
-
-impl Default for CheckpointLimits {
-    fn default() -> Self {
-        Self { log_bytes_min: 256 << 20, replay_ops_max: 3_000_000 }
-    }
-}
 
 /// Why a checkpoint failed. It is tried again when it is due again.
 #[derive(Debug, thiserror::Error)]
@@ -112,73 +85,6 @@ impl KeptCheckpoint {
     /// A checkpoint that the start has found.
     pub(crate) fn found(info: &CheckpointInfo) -> Self {
         Self { index: info.head.applied_index, file_bytes: info.file_bytes, applied_ops: 0 }
-    }
-}
-
-/// The use of the disk, by which it is decided whether a checkpoint is due.
-#[derive(Clone, Copy, Debug, Default)]
-struct Usage {
-    /// The whole log, bytes.
-    log_bytes: u64,
-    /// The log after the newest checkpoint, bytes.
-    new_log_bytes: u64,
-    /// The cost of replaying the entries after the newest checkpoint, in ops.
-    new_ops: u64,
-    /// An entry was applied since the newest checkpoint.
-    has_new_entry: bool,
-    /// A backup waits for an entry that the newest checkpoint does not have.
-    is_wanted: bool,
-    /// The newest checkpoint, bytes; `None` if there is none.
-    newest_bytes: Option<u64>,
-    /// How much larger the present checkpoints are than the next one will be, bytes.
-    surplus_bytes: u64,
-    /// The space that the next checkpoint may need, bytes.
-    state_bytes: u64,
-    /// The space left for puts, bytes.
-    left_bytes: u64,
-    /// Puts are refused, or soon will be, for want of space.
-    is_short: bool,
-    /// The log itself waits for space.
-    is_stalled: bool,
-}
-
-/// What has to be done to keep the log short.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Due {
-    /// Remove the log that the newest checkpoint covers, though the older one needs it. The log has
-    /// no space to continue, and clients may have to delete jobs before there is space for the next
-    /// checkpoint.
-    pub purge: bool,
-    /// Write an empty entry. A checkpoint would free space, but there is no new entry since the
-    /// last one, so puts would be refused for ever.
-    pub entry: bool,
-    pub checkpoint: bool,
-}
-
-impl Usage {
-    fn due(&self, limits: CheckpointLimits) -> Due {
-        // The next two checkpoints free the log that they cover and the checkpoints that they
-        // replace.
-        let is_worth_it = self.log_bytes + self.surplus_bytes >= FREED_BYTES_MIN;
-        let newest_bytes = self.newest_bytes.unwrap_or(0);
-        // If the log is what fills the disk, make a checkpoint before puts are refused.
-        let is_filling_up = self.new_log_bytes >= self.left_bytes / LEFT_PER_LOG
-            && self.new_log_bytes >= self.state_bytes.max(FREED_BYTES_MIN);
-        let is_long = self.new_log_bytes >= limits.log_bytes_min.max(LOG_PER_STATE * newest_bytes)
-            || self.new_ops >= limits.replay_ops_max;
-        // After an import, or a start with less memory: jobs of the checkpoint are in run files now, which a
-        // restart would have to write again.
-        let shrinks = newest_bytes.saturating_sub(self.state_bytes)
-            >= limits.log_bytes_min.max(self.state_bytes);
-        let helps = self.is_short && is_worth_it;
-        Due {
-            purge: self.is_stalled
-                && self.newest_bytes.is_some()
-                && self.log_bytes >= FREED_BYTES_MIN,
-            entry: helps && !self.has_new_entry && self.newest_bytes.is_some(),
-            checkpoint: self.has_new_entry
-                && (is_long || shrinks || is_filling_up || helps || self.is_wanted),
-        }
     }
 }
 
@@ -242,7 +148,8 @@ impl Checkpointer {
             new_log_bytes: self.wal.bytes_since(newest.map_or(0, |kept| kept.index)),
             new_ops: ops - newest.map_or(0, |kept| kept.applied_ops),
             has_new_entry: applied > self.newest_index(),
-            is_wanted: state.wanted_checkpoint() > self.newest_index().unwrap_or(0),
+            is_wanted: state.wanted_checkpoint() > self.newest_index().unwrap_or(0)
+                || newest.is_some_and(|kept| self.is_too_large_to_send(kept)),
             newest_bytes: newest.map(|kept| kept.file_bytes),
             surplus_bytes: self.kept.iter().map(surplus).sum(),
             state_bytes: self.state_bytes,
@@ -251,6 +158,14 @@ impl Checkpointer {
             is_stalled: log.stalled,
         };
         usage.due(self.limits)
+    }
+
+    /// Whether a member has rejected this checkpoint, and may have space for a new one, because most jobs are finished.
+    fn is_too_large_to_send(&self, kept: &KeptCheckpoint) -> bool {
+        let needed_runs = || self.cold.with(|set| set.durable_files().len());
+        self.transfers.was_rejected(kept.index)
+            && (kept.file_bytes / 2 > self.state_bytes + RESERVE_BYTES_MIN
+                || self.listed.of(kept.index).len() > 2 * needed_runs())
     }
 
     /// The last entry in the newest checkpoint.
@@ -265,6 +180,24 @@ impl Checkpointer {
             Some(needed) if !space.is_short() => index.min(needed.saturating_sub(1)),
             _ => index,
         }
+    }
+
+    /// Removes the older of two checkpoints, and returns the index of the other. The next one may fit nowhere else, and
+    /// without it the log would end up blocked. Damage may make the older one valuable, so it stays then.
+    pub(crate) async fn give_up_older(&mut self) -> Option<u64> {
+        let is_damaged = self.cold.damage().is_some_and(|it| !it.damaged().is_empty());
+        let (&[_, newest], false) = (&self.kept[..], is_damaged) else { return None };
+        self.kept = vec![newest];
+        let (listed, checkpoints, cold) =
+            (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());
+        let remove = move || {
+            checkpoints.remove_before(newest.index)?;
+            listed.forget_removed(&checkpoints, &cold)
+        };
+        if let Err(error) = offload::blocking(remove).await {
+            tracing::warn!("cannot remove an old checkpoint: {}", Chain(&error));
+        }
+        Some(newest.index)
     }
 
     /// Makes a checkpoint of the present state, and sets it as the newest in `state`.
@@ -505,71 +438,6 @@ async fn push_all(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    #[test]
-    fn a_checkpoint_is_due_when_the_log_is_long_or_fills_the_disk() {
-        let (purge, entry, checkpoint) = (true, true, true);
-        let nothing = Due::default();
-        let calm = Usage {
-            log_bytes: 300 * MIB,
-            new_log_bytes: 100 * MIB,
-            new_ops: 1000,
-            has_new_entry: true,
-            newest_bytes: Some(10 * MIB),
-            state_bytes: 10 * MIB,
-            left_bytes: 10_000 * MIB,
-            ..Usage::default()
-        };
-        let short = Usage { is_short: true, left_bytes: 0, ..calm };
-        let idle = Usage { has_new_entry: false, new_log_bytes: 0, new_ops: 0, ..short };
-        let cases = [
-            ("the log is short enough", calm, nothing),
-            ("long", Usage { new_log_bytes: 256 * MIB, ..calm }, Due { checkpoint, ..nothing }),
-            (
-                "long, but not for a state that is so large",
-                Usage { new_log_bytes: 256 * MIB, newest_bytes: Some(40 * MIB), ..calm },
-                nothing,
-            ),
-            (
-                "a backup waits for it",
-                Usage { is_wanted: true, ..calm },
-                Due { checkpoint, ..nothing },
-            ),
-            (
-                "the next is much shorter than the newest",
-                Usage { newest_bytes: Some(600 * MIB), ..calm },
-                Due { checkpoint, ..nothing },
-            ),
-            ("long to replay", Usage { new_ops: 3_000_000, ..calm }, Due { checkpoint, ..nothing }),
-            (
-                "it has half of what is left for puts",
-                Usage { left_bytes: 200 * MIB, ..calm },
-                Due { checkpoint, ..nothing },
-            ),
-            ("puts are refused", short, Due { checkpoint, ..nothing }),
-            (
-                "puts are refused, and a checkpoint would free nothing",
-                Usage { log_bytes: 1000, new_log_bytes: 1000, ..short },
-                nothing,
-            ),
-            ("puts are refused, and nothing is new", idle, Due { entry, ..nothing }),
-            (
-                "the log has no room",
-                Usage { is_stalled: true, ..idle },
-                Due { purge, entry, ..nothing },
-            ),
-            (
-                "the log has no room before the first checkpoint",
-                Usage { is_stalled: true, newest_bytes: None, ..short },
-                Due { checkpoint, ..nothing },
-            ),
-        ];
-        for (case, usage, due) in cases {
-            assert_eq!(usage.due(CheckpointLimits::default()), due, "{case}");
-        }
-    }
 
     #[test]
     fn a_checkpoint_of_a_state_that_was_replaced_is_given_up() {

@@ -13,6 +13,7 @@
 
 mod applying;
 mod backup;
+mod checkpoint_due;
 mod checkpointing;
 pub mod codec;
 mod cold;
@@ -45,7 +46,7 @@ mod upkeep;
 mod wait_budget;
 
 pub use backup::{BackupReader, CheckpointFiles, OpenFile};
-pub use checkpointing::CheckpointLimits;
+pub use checkpoint_due::CheckpointLimits;
 pub use damage::{Damage, DataFile, REPAIRS_MAX, Remedy, Restart};
 pub use error::OpenError;
 pub use founding::{first_member, found};

@@ -28,7 +28,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::checkpointing::{CheckpointLimits, Checkpointer, KeptCheckpoint};
+use crate::checkpoint_due::CheckpointLimits;
+use crate::checkpointing::{Checkpointer, KeptCheckpoint};
 use crate::codec::{self, DecodeError, Vote};
 use crate::cold::{ColdRuns, Evictor};
 use crate::compaction::Compaction;

@@ -9,7 +9,7 @@ use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
 use beanpole_system::memory::Memory;
 
-use crate::checkpointing::CheckpointLimits;
+use crate::checkpoint_due::CheckpointLimits;
 
 /// Where jobs are stored.
 #[derive(Clone)]

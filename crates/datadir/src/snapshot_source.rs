@@ -56,6 +56,8 @@ pub(crate) struct Transfers {
     running: Mutex<BTreeMap<u64, usize>>,
     /// The newest checkpoint.
     newest: Mutex<Weak<SnapshotSource>>,
+    /// The last entry of the checkpoint that a receiver has rejected last.
+    rejected: Mutex<Option<u64>>,
     background: BackgroundHandle,
 }
 
@@ -120,6 +122,11 @@ impl SnapshotSource {
     /// The checkpoint and its run files.
     pub fn files(&self) -> Vec<DataFile> {
         std::iter::once(self.checkpoint()).chain(self.runs().iter().map(DataFile::from)).collect()
+    }
+
+    /// Notes that a receiver has rejected it, for example for lack of space.
+    pub(crate) fn note_rejection(&self) {
+        *self.transfers.rejected.lock() = Some(self.index());
     }
 
     /// Has the checkpoint and the last run file of a failed transfer verified.
@@ -227,12 +234,21 @@ impl LogGuard {
 
 impl Transfers {
     pub(crate) fn new(background: BackgroundHandle) -> Self {
-        Self { running: Mutex::default(), newest: Mutex::default(), background }
+        Self {
+            running: Mutex::default(),
+            newest: Mutex::default(),
+            rejected: Mutex::default(),
+            background,
+        }
     }
 
     /// The first entry that the receivers of checkpoints will need.
     pub(crate) fn oldest_needed_index(&self) -> Option<u64> {
         self.running.lock().first_key_value().map(|(index, _)| index + 1)
+    }
+
+    pub(crate) fn was_rejected(&self, index: u64) -> bool {
+        *self.rejected.lock() == Some(index)
     }
 
     fn opened(&self, source: &Arc<SnapshotSource>) {

@@ -14,7 +14,7 @@ use beanpole_system::memory::Memory;
 use beanpole_system::offload;
 use beanpole_system::periodic;
 
-use crate::checkpointing::Checkpointer;
+use crate::checkpointing::{Checkpointer, NoCheckpoint};
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
 use crate::damage::{Damage, DataFile, Remedy};
@@ -152,6 +152,14 @@ async fn keep_log_short<H: Host>(
                 retire_damaged_segments(&checkpointer);
                 let purge = newest.map(|older| checkpointer.purge_limit(older, &space));
                 host.checkpoint_made(purge).await;
+            }
+            Err(NoCheckpoint::Storage(error))
+                if error.is_full()
+                    && let Some(index) = checkpointer.give_up_older().await =>
+            {
+                // There is no pause before the next attempt, because the log would take the freed space.
+                host.purge(index).await;
+                continue;
             }
             Err(error) => {
                 if since_boot() >= quiet_until {

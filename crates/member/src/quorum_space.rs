@@ -14,6 +14,9 @@ pub const REPORT_LIFE: Duration = Duration::from_secs(1);
 /// A member counts toward a quorum for this long after it has shown that it writes its log.
 const WRITING_LIFE: Duration = Duration::from_secs(2);
 
+/// A member with less space than this counts as full, because puts would soon have used it, bytes.
+const FULL_BYTES: u64 = 1 << 20;
+
 /// The recent reports of other members.
 #[derive(Debug, Default)]
 pub struct SpaceReports {
@@ -39,6 +42,13 @@ impl SpaceReports {
     pub fn note_writing(&mut self, member: u64, now: Duration) {
         self.writing_at.retain(|_, at| now < *at + WRITING_LIFE);
         self.writing_at.insert(member, now);
+    }
+
+    /// The members that have no space left for puts.
+    pub fn full_members(&self, now: Duration) -> Members {
+        let is_full =
+            |report: &Report| report.left_bytes < FULL_BYTES && now < report.at + REPORT_LIFE;
+        self.shortages.iter().filter(|(_, report)| is_full(report)).map(|(id, _)| *id).collect()
     }
 
     /// The most bytes that each member of some running quorum has left. `None` if one such quorum has reported no

@@ -96,6 +96,9 @@ pub async fn send<C: Call>(
         // The receiver verifies each run file when it has arrived, and the checkpoint at the end.
         transfer.source.suspect(transfer.last_run);
     }
+    if matches!(sent, Err(SendError::Refused { .. })) {
+        transfer.source.note_rejection();
+    }
     sent
 }
 

@@ -128,6 +128,17 @@ impl Checkpoints {
         Ok(())
     }
 
+    /// Removes the checkpoints that are older than the verified one of `index`.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn remove_before(&self, index: u64) -> Result<(), StorageError> {
+        for path in self.list()?.into_iter().filter(|it| *it < index).map(|it| self.path(it)) {
+            remove_if_there(&*self.disk, &path).context(Part::Checkpoint, "remove", &path)?;
+        }
+        Ok(())
+    }
+
     /// Appends a piece to a draft. Releases the reserve if the disk is full.
     pub(super) fn append(&self, draft: &mut DraftFile, piece: &[u8]) -> Result<(), StorageError> {
         let release = |reserve: &Arc<Reserve>| reserve.release().is_ok_and(|bytes| bytes > 0);

@@ -17,6 +17,7 @@ use beanpole_protocol::admin::{
     PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
 use beanpole_queue::{Counters, Limits};
+use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
 use beanpole_system::task;
@@ -260,6 +261,9 @@ impl Cluster {
         loop {
             let status = self.status().await;
             let (can_stop, reason) = can_spare(&status, self.member());
+            if can_stop && let Some(reason) = self.why_puts_need_this_member(&status) {
+                return Reply::Check { can_stop: false, reason };
+            }
             if can_stop {
                 return self.check_remaining_links(&status, reason).await;
             }
@@ -270,6 +274,20 @@ impl Cluster {
             // On a busy machine, a member may lag briefly.
             tokio::time::sleep(CHECK_PAUSE).await;
         }
+    }
+
+    /// Puts need a quorum with disk space. If they have none anyway, a member may stop, for example to get a larger disk.
+    fn why_puts_need_this_member(&self, status: &ClusterStatus) -> Option<String> {
+        let full = self.space_reports.lock().full_members(since_boot());
+        let takes_puts = |it: &&MemberStatus| could_carry_on(it) && !full.contains(&it.id);
+        let with_this: Members = status.members.iter().filter(takes_puts).map(|it| it.id).collect();
+        let without_this = &with_this - &Members::from([self.member()]);
+        let has_quorum =
+            |able: &Members| status.voters.iter().all(|set| (set & able).len() > set.len() / 2);
+        let is_needed =
+            self.store.gauges.has_room() && has_quorum(&with_this) && !has_quorum(&without_this);
+        let member = full.first().filter(|_| is_needed)?;
+        Some(format!("the disk of member {member} is full, so the others would refuse all puts"))
     }
 
     /// The second half of [`Self::check`]. Enough voters remain, as `reason` says, but they must
