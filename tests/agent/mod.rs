@@ -4,6 +4,7 @@ mod cut_off_tests;
 mod drain_tests;
 mod failing_tests;
 mod host;
+mod hung_disk_tests;
 mod leaving_tests;
 mod moving_tests;
 mod permission_tests;

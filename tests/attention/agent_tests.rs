@@ -38,6 +38,23 @@ fn a_job_that_is_too_big_for_an_agent_counts_at_a_member() {
 
 #[test]
 #[ignore = "long: .ci/run attention"]
+fn an_agent_that_keeps_running_with_a_revoked_token_gets_advice() {
+    let ((member, _server), app) = (Machine::created(""), Machine::new());
+    let (token, port) = (member.invite(AGENT), app.port + 1);
+    let line = format!("agent --join {token} --listen 127.0.0.1:{port} --foreground");
+    let _agent = app.start(&line, "ready, listening");
+    member.output("token revoke app");
+    let is_advised = || member.output("cluster status").contains("these reasons: authentication");
+    std::thread::sleep(Duration::from_secs(30));
+    assert!(!is_advised());
+    wait_until("the agent is reported", 3 * PATIENCE, || {
+        std::thread::sleep(Duration::from_secs(1));
+        is_advised()
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
 fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
     let hosts = match Hosts::new(4) {
         Ok(hosts) => hosts,

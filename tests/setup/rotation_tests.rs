@@ -286,3 +286,19 @@ async fn keys_that_a_member_had_before_its_removal_are_replaced_again() {
     assert!(rotated.code == Some(0) && rotated.stderr.contains("rotating again"), "{rotated:?}");
     assert!(!key_file(&removed, "rotation").contains(&key_file(&first, "secret")));
 }
+
+#[test]
+fn an_agent_does_not_keep_renewing_at_a_member_that_has_not_replayed_its_log() {
+    let ((first, mut first_server), second) = (Machine::created(""), Machine::new());
+    let mut second_server = second.join(&first, "");
+    first.output("cluster rotate --wait 0");
+    let (app, token) = (Machine::new(), first.invite("--agent app --allow put=*"));
+    let line = format!("agent --join {token} --listen 127.0.0.1:{} --foreground", app.port + 1);
+    let _agent = app.start(&line, AGENT_READY);
+    first_server.kill();
+    second_server.kill();
+    let _server = first.spawn(&mut first.command("--config beanpole/member/config.toml"));
+    wait_for_log(|| first.run("cluster status").stdout, "cannot reach");
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    assert!(!app.log().contains("renewed the certificate"), "{}", app.log());
+}

@@ -89,8 +89,8 @@ impl Reason {
                 "unknown or malformed command, for example with an invalid tube name"
             }
             Self::Outage => {
-                "no member has served within --fail-after. Run `beanpole cluster status` on a member. If that serves, look for \
-                 this agent in `beanpole token list`, and invite it again if its token was revoked"
+                "no member has served within --fail-after. Run `beanpole cluster status` on a member. If that serves, this \
+                 agent's token may be revoked, or newer than a restored backup: invite it again"
             }
             Self::Withdrawn => {
                 "the client timed out before a member had the job. Run `beanpole cluster status`"

@@ -14,6 +14,10 @@ use parking_lot::Mutex;
 /// How long a cause is reported after its last refusal.
 const RECENT: Duration = Duration::from_hours(1);
 
+/// An invited host needs an operator once it has been refused for this long, without a pause of that length. One that can
+/// join again by itself does so sooner.
+const LOCKOUT: Duration = Duration::from_secs(60);
+
 /// Why a client is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "`CAUSES` explains each")]
@@ -87,6 +91,14 @@ pub struct RefusalCounters {
     clock: SystemClock,
     /// In the order of [`CAUSES`].
     tallies: [Mutex<Tally>; CAUSES.len()],
+    lockout: Mutex<Option<Lockout>>,
+}
+
+/// The boot times of the first and the last refusal of invited hosts, without a long pause between.
+#[derive(Clone, Copy, Debug)]
+struct Lockout {
+    first_at: Duration,
+    last_at: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -103,7 +115,11 @@ struct Tally {
 
 impl Default for RefusalCounters {
     fn default() -> Self {
-        Self { clock: SystemClock::new(None), tallies: Default::default() }
+        Self {
+            clock: SystemClock::new(None),
+            tallies: Default::default(),
+            lockout: Mutex::default(),
+        }
     }
 }
 
@@ -111,6 +127,18 @@ impl RefusalCounters {
     /// Counts a refusal that the caller logs, because it knows more. `command` is `None` for a connection.
     pub fn count(&self, cause: Cause, command: Option<CommandName>) {
         self.add(cause, 1, u32::from(command == Some(CommandName::Put)));
+    }
+
+    /// Notes that a failed authentication, which is counted separately, came with one of the cluster's certificates.
+    pub fn note_locked_out_host(&self) {
+        let now_nanos = self.clock.boot_nanos();
+        let (now, mut lockout) = (Duration::from_nanos(now_nanos), self.lockout.lock());
+        let continued = lockout.filter(|it| now < it.last_at + LOCKOUT);
+        let first_at = continued.map_or(now, |it| it.first_at);
+        *lockout = Some(Lockout { first_at, last_at: now });
+        if now >= first_at + LOCKOUT {
+            self.tallies[Cause::Authentication as usize].lock().last_serious_at = Some(now_nanos);
+        }
     }
 
     /// Counts what an agent has refused by itself. A later release may have reasons that this one ignores.

@@ -50,6 +50,16 @@ impl Directory {
         replace(&self.path(name), text, |draft| give_to_owner_of(&self.0, draft))
     }
 
+    /// Like [`Self::write`], on another thread, so that an agent keeps serving while its disk is slow or hangs.
+    pub(crate) async fn write_off_thread(
+        &self,
+        name: &'static str,
+        text: &str,
+    ) -> Result<(), SetupError> {
+        let (dir, text) = (self.clone(), text.to_owned());
+        beanpole_system::offload::blocking(move || dir.write(name, &text)).await
+    }
+
     pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
         match OpenDir::open(&self.0).and_then(|dir| dir.remove(name.as_ref())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -113,8 +113,9 @@ impl Service {
         let single =
             Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
         let units = ["beanstalkd.socket", "beanstalkd", Self::REPLACEMENT.0].map(Self);
-        let found =
-            units.into_iter().chain(single).filter(|it| it.is("is-enabled") && !it.is_active());
+        // The init script of a removed package counts as enabled, but has no unit.
+        let will_start = |it: &Self| it.is("is-enabled") && it.is("cat") && !it.is_active();
+        let found = units.into_iter().chain(single).filter(will_start);
         Some(Vec::from_iter(found.map(|it| it.0)).join(" ")).filter(|it| !it.is_empty())
     }
 

@@ -428,7 +428,7 @@ impl Profile {
             }
             reply => return Err(SetupError::of_reply(reply)),
         };
-        let saved = followed.and(self.remember(members));
+        let saved = followed.and(self.remember(members).await);
         let left = self.tls.seconds_left().unwrap_or_default();
         // A certificate from a member whose clock was ahead is not valid yet.
         let is_usable = self.tls.verify_chain().is_ok();
@@ -440,13 +440,13 @@ impl Profile {
         saved
     }
 
-    fn remember(&mut self, reported: Vec<MemberAddresses>) -> Result<(), SetupError> {
+    async fn remember(&mut self, reported: Vec<MemberAddresses>) -> Result<(), SetupError> {
         let Some(members) = self.members.updated(reported) else { return Ok(()) };
         let text = members.text();
         self.members = members;
         // Compared with the file, which may be damaged.
         if self.dir.find(MEMBERS)?.as_ref() != Some(&text) {
-            self.dir.write(MEMBERS, &text)?;
+            self.dir.write_off_thread(MEMBERS, &text).await?;
         }
         // An address that is listed now must not outlive its member.
         self.keep_addresses(&self.other_addresses.clone())
@@ -540,10 +540,12 @@ fn extra_round(agents: u32) -> Duration {
 /// Logs an error, unless it is the one that was `logged` last.
 fn warn_once(logged: &mut String, what: &str, result: Result<(), SetupError>) {
     let error = result.err().map(|error| error.to_string()).unwrap_or_default();
-    if !error.is_empty() && error != *logged {
+    // A repetition may differ by the time that it names.
+    let words = error.replace(|it: char| it.is_ascii_digit(), "");
+    if !error.is_empty() && words != *logged {
         tracing::warn!(target: "beanpole", "{what}: {error}");
     }
-    *logged = error;
+    *logged = words;
 }
 
 fn read_token(dir: &Directory) -> Result<Credentials, SetupError> {

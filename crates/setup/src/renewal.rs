@@ -31,7 +31,7 @@ pub(crate) async fn follow_ca(
     let Some(ca) = newer_ca(remote, &dir.read(CA)?).await? else { return Ok(()) };
     // The certificate comes first, because it is valid under both CAs.
     renew(dir, remote, tls).await?;
-    dir.write(CA, &ca)?;
+    dir.write_off_thread(CA, &ca).await?;
     tls.reload()?;
     tracing::info!(target: "beanpole", "the cluster's CA was rotated: now trusting only the new one");
     newer_ca(remote, &ca).await.map(drop)
@@ -40,7 +40,7 @@ pub(crate) async fn follow_ca(
 /// Gets a new certificate. It is used even if it cannot be saved, so that a full disk does not cut this host off.
 pub(crate) async fn renew(dir: &Directory, remote: &Remote, tls: &Tls) -> Result<(), SetupError> {
     let certificate = certificate(remote, &dir.read(KEY)?).await?;
-    let saved = dir.write(CERTIFICATE, &certificate);
+    let saved = dir.write_off_thread(CERTIFICATE, &certificate).await;
     tls.use_unsaved(saved.is_err().then_some(&certificate));
     tls.reload()?;
     saved

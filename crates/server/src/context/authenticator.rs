@@ -91,6 +91,9 @@ impl Authenticator {
                 .tell(stream, "the token was sent without TLS and may be compromised: rotate it"),
         }
         refusals.count(Cause::Authentication, None);
+        if stream.has_peer_certificate() {
+            refusals.note_locked_out_host();
+        }
         let _permit = self.denials.try_acquire().ok()?;
         sleep(DENIAL_PAUSE).await;
         drop(reply(stream, DENIED).await);

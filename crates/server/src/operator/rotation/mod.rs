@@ -41,6 +41,9 @@ const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanp
                            key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
 
+const UNFINISHED_FIX: &str = "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole \
+                              cluster remove ID`: none can join until then";
+
 impl Operator {
     /// Answers an operator or a host.
     pub(super) async fn rotation(&self, request: RotationRequest) -> Result<Reply, Refusal> {
@@ -90,8 +93,7 @@ impl Operator {
         match self.keyring.as_ref().and_then(|it| it.state().pending) {
             None => Ok(()),
             Some(_) => Err(Refusal::Request(format!(
-                "cannot {what} while the cluster's keys are being rotated: let `beanpole cluster rotate` finish, or \
-                 run it again"
+                "cannot {what} while the cluster's keys are being rotated: {UNFINISHED_FIX}"
             ))),
         }
     }
@@ -101,18 +103,16 @@ impl Operator {
         let text = format!(
             "member {member} has not finished a key rotation, and still accepts the old keys"
         );
-        Some(ProblemKind::Rotation.found(
-            text,
-            "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole cluster \
-             remove ID`: none can join until then",
-        ))
+        Some(ProblemKind::Rotation.found(text, UNFINISHED_FIX))
     }
 
     /// Hosts before 0.4.0 know no rotation, but renew a certificate that has less than half of the reported lifetime
     /// left. This makes them renew once under a new CA, so that they stay connected. `reply` is for the host `name`.
     pub(super) fn urge_renewal(&self, name: &str, mut reply: Reply) -> Reply {
         let is_declared = self.names().is_some_and(|names| names.declared_hash(name).is_some());
-        let Some(keys) = self.current_enrolment().filter(|_| !is_declared) else { return reply };
+        // Until the log is replayed, a host may be missing here. Its renewal would not be noted, so it would never end.
+        let is_invited = !is_declared && self.credentials().entries.contains_key(name);
+        let Some(keys) = self.current_enrolment().filter(|_| is_invited) else { return reply };
         let (host, ca) =
             (self.followers.host(name), || Some(fingerprint(keys.issuer.certificate())));
         if matches!(reply, Reply::Access(AccessReply::Members { .. })) {
