@@ -102,7 +102,7 @@ impl Arguments {
         let target = self.remote.target(&local)?;
         if target.is_unnamed_trial(&local) {
             return Err(usage(
-                "no backup was made, because old jobs would pass for the newest: stop the trial, or pass --profile or --data-dir",
+                "no backup was made, because old jobs would pass for the newest: stop the trial and delete its data directory, or pass --profile or --data-dir",
             ));
         }
         let member = target.member();

@@ -148,7 +148,24 @@ impl RemoteArguments {
                 "warning: a trial restore runs on this host, and is used instead of your cluster",
             );
         }
+        if let Some(dir) = self.bypassed_member(local) {
+            exit::say_now(&format!(
+                "warning: the member in {} is not running, so the cluster of your login is used",
+                dir.display()
+            ));
+        }
         Ok(target)
+    }
+
+    /// The data directory of a stopped member on this host, if the default profile takes its place.
+    pub(super) fn bypassed_member(&self, local: &LocalArguments) -> Option<PathBuf> {
+        let has_variable =
+            ["SERVER", "PROFILE", "DATA_DIR"].into_iter().any(|it| variable(it).is_some());
+        let is_named = local.names_member() || self.names_remote() || has_variable;
+        if is_named || default_member().is_some() {
+            return None;
+        }
+        default_dirs().into_iter().find(|dir| Layout::has_credentials(dir))
     }
 
     /// The client ports of [`Self::target`], and the way to send it an operator's requests.
@@ -358,14 +375,19 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
     }
 }
 
-/// The data directory of a member with the default paths. One that is stopped yields to the default profile.
-fn default_member() -> Option<PathBuf> {
+/// The data directories that a member with the default paths may have.
+fn default_dirs() -> Vec<PathBuf> {
     let configured = |config| data_dir_of_server(None, None, Some(config)).ok().flatten();
     // The configuration file may have become invalid, and a declared member has none.
     let usual = [Some(Service::MEMBER.dir()), state_dir("member")].into_iter().flatten();
     let usual = usual.filter(|dir| Layout::has_credentials(dir));
     let defaults = Layout::default_configs().filter_map(configured).chain(usual);
-    let dirs: Vec<_> = Layout::declared_dir().into_iter().chain(defaults).collect();
+    Layout::declared_dir().into_iter().chain(defaults).collect()
+}
+
+/// The data directory of a member with the default paths. One that is stopped yields to the default profile.
+fn default_member() -> Option<PathBuf> {
+    let dirs = default_dirs();
     // Its socket is there, or this user may not look.
     let is_running =
         |dir: &&PathBuf| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile());

@@ -115,8 +115,10 @@ impl Arguments {
     }
 
     fn ask_member(&self) -> Step<(bool, String)> {
-        let local =
+        let mut local =
             LocalArguments { config: self.probe.config.clone(), data_dir: self.data_dir.clone() };
+        // Another member's answer would end a script's wait for this one.
+        local.data_dir = self.remote.bypassed_member(&local).or(local.data_dir);
         let target = self.remote.find_target(&local).map_err(usage)?;
         let member = target.ok_or_else(|| usage(HealthError::NoAddress))?.member();
         let phase = block_on(Client(member).status()).map_err(request_failed)?.phase;

@@ -44,7 +44,8 @@ impl Arguments {
             before,
             &profile,
             "your login",
-            "log in again with --profile and a new name",
+            "revoke its token, invite it again, and log in with the new token. To keep both logins, pass --profile NAME to the \
+             one that no script uses",
         );
         let (name, dir) = (profile.credentials.name(), dir.display().to_string());
         print(&match self.json {

@@ -2,7 +2,7 @@
 
 use clap::ArgMatches;
 
-use super::connection::variable;
+use super::connection::{tls_address, variable};
 use beanpole_system::shell;
 
 /// The commands whose messages are about the cluster that their options name.
@@ -25,7 +25,12 @@ pub(super) fn remember_connection(line: &ArgMatches) {
     let typed = |id: &str| Some(option(id, &value(matches, id)?));
     let inherited = |id: &str| Some(option(id, &variable(&id.to_uppercase())?.to_string_lossy()));
     // The messages of a transfer are about its target, and a client address does not say how to manage that.
-    let has_other_target = ["move", "import"].contains(&name) && typed("to").is_some();
+    let uses_credentials =
+        |id: &str| value(matches, id).is_none_or(|it| tls_address(&it).is_some());
+    let has_only_target_credentials = uses_credentials("to") && !uses_credentials("from");
+    let has_other_target = ["move", "import"].contains(&name)
+        && typed("to").is_some()
+        && !(has_only_target_credentials && typed("profile").is_some());
     if has_other_target {
         return shell::set_connection(option("profile", "TARGET"), true);
     }

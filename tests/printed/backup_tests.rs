@@ -150,3 +150,13 @@ fn the_nightly_backup_does_not_copy_a_trial_restore() {
     assert!(host.run("tube list").stderr.contains("trial restore"));
     assert_eq!(host.json("backup --to nightly/ --keep 7 --profile default")["jobs"], 1);
 }
+
+#[test]
+fn the_backup_that_a_restore_suggests_is_the_newest() {
+    let (member, _server) = Machine::created("");
+    for name in ["b", "c", "a"] {
+        member.output(&format!("backup --to all/{name}"));
+    }
+    let refused = member.run("restore --from all --data-dir new");
+    assert!(refused.stderr.contains("such as all/a,"), "{refused:?}");
+}

@@ -147,3 +147,29 @@ fn a_member_that_is_replaced_on_its_own_host_keeps_its_ports() {
 fn join(host: &Machine, command: &str) -> Process {
     start(host, &host.on_loopback(&command.replace(" --address HOST", "")), JOINED)
 }
+
+#[test]
+fn starts_without_the_configuration_are_no_crash_loop() {
+    let ((first, _first), second) = (Machine::created(""), Machine::new());
+    let mut server = second.join(&first, "");
+    server.signal(rustix::process::Signal::TERM).unwrap();
+    server.wait_for_end(crate::support::PATIENCE).unwrap();
+    for _ in 0..4 {
+        let refused = second.run("-b beanpole/member -l unix:socket");
+        assert!(refused.stderr.contains("belongs to member 2"), "{refused:?}");
+    }
+    let _server = second.serve("--config beanpole/member/config.toml", "ready, listening");
+    assert!(!first.output("cluster status").contains("has crashed"));
+}
+
+#[test]
+fn a_login_does_not_hide_that_the_member_of_its_host_is_down() {
+    let ((host, mut server), (other, _other)) = (Machine::created(""), Machine::created(""));
+    host.output(&format!("login {}", other.invite("--admin ann")));
+    server.signal(rustix::process::Signal::TERM).unwrap();
+    server.wait_for_end(crate::support::PATIENCE).unwrap();
+    assert_eq!(host.run("health --ready").code, Some(69));
+    let listed = host.run("tube list");
+    assert!(listed.code == Some(0) && listed.stderr.contains("is not running"), "{listed:?}");
+    assert_eq!(host.run("tube list --profile default").stderr, "");
+}

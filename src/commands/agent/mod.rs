@@ -137,7 +137,7 @@ pub(crate) struct Arguments {
     pub force: bool,
 
     /// Check these options and the files that they name, and exit
-    #[arg(long, hide = true, conflicts_with = "join")]
+    #[arg(long, hide = true)]
     pub check_start: bool,
 
     // The process with which the agent exits.

@@ -31,7 +31,7 @@ const RECONNECT_PER_AGENT: Duration = Duration::from_millis(10);
 /// The agents of a larger fleet poll and redial no less often than those of this one.
 const FLEET_MAX: u32 = 4000;
 
-const AGAIN: &str = "then repeat this command, which continues where it has stopped";
+const AGAIN: &str = "repeat this command, which continues where it has stopped";
 
 /// Replace the cluster's CA and shared secret while it runs, or resume an interrupted rotation
 #[derive(Debug, Args)]
@@ -149,7 +149,8 @@ impl Arguments {
                 _ => 0,
             };
         }
-        let why = format!("the rotation makes no progress: see `beanpole cluster status`, {AGAIN}");
+        let why =
+            format!("the rotation makes no progress: see `beanpole cluster status`, then {AGAIN}");
         Err(request_failed(RequestError::Refused(why)))
     }
 
@@ -251,7 +252,9 @@ fn ask_patiently(
 ) -> Step<RotationStatus> {
     patiently(connection, &Request::Rotation(request))?.and_then(status_in).map_err(|error| {
         request_failed(match error {
-            RequestError::Refused(why) => RequestError::Refused(format!("{why}; {AGAIN}")),
+            RequestError::Refused(why) => {
+                RequestError::Refused(format!("{why}; once that is resolved, {AGAIN}"))
+            }
             unanswered @ RequestError::Unanswered(_) => unanswered,
         })
     })

@@ -73,11 +73,12 @@ impl BackupNote {
 /// A directory of backups must not be reported as an incomplete one, which an operator would delete.
 fn missing(dir: &Path, source: io::Error) -> BackupError {
     let inner = RealDisk.list(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
-    match inner.filter(|it| it.join(NOTE).exists()).max() {
+    let backups = inner.filter(|it| it.join(NOTE).exists());
+    match backups.max_by_key(|it| BackupNote::read(it).map(|note| note.complete_to_ms).ok()) {
         None => BackupError::NoNote { dir: dir.to_owned(), source },
-        Some(last) => failed("use", dir)(io::Error::other(format!(
+        Some(newest) => failed("use", dir)(io::Error::other(format!(
             "it contains backups. Name one of them, such as {}, or restore with --newest",
-            last.display()
+            newest.display()
         ))),
     }
 }

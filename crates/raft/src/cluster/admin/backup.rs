@@ -19,7 +19,8 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commit index is not stored, so a member applies nothing beyond its checkpoint until it hears from a leader.
 const UNREPLAYED: &str = "it has had no quorum since it started, so it has not replayed its log, and a backup \
                           would lack the newest jobs. Start another member; or stop this one, and save all \
-                          that it has with `beanpole cluster recover --data-dir DIR --to NEW`";
+                          that it has with `beanpole cluster recover --data-dir DIR --to NEW`. It is safe to confirm that, \
+                          as long as you start no server in NEW";
 
 impl Cluster {
     /// Triggers a checkpoint that includes every change acknowledged before the request, and waits

@@ -28,8 +28,16 @@ use beanpole_tls::fingerprint;
 /// A fleet's invitation is reported this long before it expires, seconds.
 const FLEET_NOTICE: u64 = 7 * 86_400;
 
-/// The advice whose next occurrence is news, although it has the same names. Failed and overdue jobs, refusals and missing workers
-/// come and go by design where they are dismissed.
+/// The advice that comes and goes by design where it is dismissed, so that its next occurrence is no news.
+const RECURRING: [AdviceKind; 5] = [
+    AdviceKind::FailedJobs,
+    AdviceKind::Overdue,
+    AdviceKind::NoWorkers,
+    AdviceKind::Backup,
+    AdviceKind::Refusals,
+];
+
+/// The advice whose next occurrence is news, although it has the same names.
 const EPISODIC: [AdviceKind; 7] = [
     AdviceKind::FleetInvitation,
     AdviceKind::Limits,
@@ -115,6 +123,10 @@ impl Operator {
             .find(|it| it.shown.kind == kind);
         let (value, result) = match found {
             _ if is_undone => (String::new(), "is no longer dismissed"),
+            Some(advice) if RECURRING.iter().any(|it| it.name() == kind) => (
+                digest(&advice),
+                "is dismissed, also when it applies again. To end that, repeat this command with --undo",
+            ),
             Some(advice) => (digest(&advice), "is dismissed until its cause changes"),
             None => {
                 return Reply::Done {
