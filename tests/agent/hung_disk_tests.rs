@@ -11,7 +11,8 @@ struct Frozen<'a>(&'a Path);
 
 impl<'a> Frozen<'a> {
     fn new(mount: &'a Path) -> Self {
-        assert!(Command::new("fsfreeze").arg("--freeze").arg(mount).status().unwrap().success());
+        let status = Command::new("fsfreeze").arg("--freeze").arg(mount).status();
+        assert!(status.expect("util-linux has it").success());
         Self(mount)
     }
 }

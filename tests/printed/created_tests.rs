@@ -168,7 +168,9 @@ fn a_login_does_not_hide_that_the_member_of_its_host_is_down() {
     host.output(&format!("login {}", other.invite("--admin ann")));
     server.signal(rustix::process::Signal::TERM).unwrap();
     server.wait_for_end(crate::support::PATIENCE).unwrap();
-    assert_eq!(host.run("health --ready").code, Some(69));
+    for check in ["health --ready", "cluster status --fail-on problem"] {
+        assert_eq!(host.run(check).code, Some(69), "{check}");
+    }
     let listed = host.run("tube list");
     assert!(listed.code == Some(0) && listed.stderr.contains("is not running"), "{listed:?}");
     assert_eq!(host.run("tube list --profile default").stderr, "");

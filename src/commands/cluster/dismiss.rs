@@ -6,7 +6,7 @@ use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use beanpole_protocol::admin::{AdviceKind, Request, SetupRequest};
 
-/// Hide a piece of advice in `cluster status` until its cause changes
+/// Hide a piece of advice in `cluster status` until its cause changes, or for good if it recurs by design
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Its kind, as `cluster status` shows it

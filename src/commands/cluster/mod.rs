@@ -74,7 +74,13 @@ pub(crate) enum Command {
 
 impl Arguments {
     pub(super) fn run(self, bug: Option<Bug>) -> Step {
-        let Self { connection, command } = self;
+        let Self { mut connection, command } = self;
+        // A cron job discards the warning, and would report another cluster's health in place of this host's failure.
+        if matches!(&command, Command::Status(it) if it.is_check())
+            && let Some(dir) = connection.remote.bypassed_member(&connection.local)
+        {
+            connection.local.data_dir = Some(dir);
+        }
         if matches!(command, Command::Recover(_) | Command::Certificates(_) | Command::Create(_)) {
             connection.remote.warn_if_given("this command works only on this host");
         }

@@ -27,6 +27,11 @@ enum Threshold {
 }
 
 impl Arguments {
+    /// Whether its exit status says if all is well.
+    pub(super) fn is_check(&self) -> bool {
+        self.fail_on.is_some()
+    }
+
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         let mut status = match exchange.ask(Request::Status).await? {
             Reply::Status(status) => status,
