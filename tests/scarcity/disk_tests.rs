@@ -126,18 +126,42 @@ fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
     });
 }
 
+/// Leaves two checkpoints, and so many jobs that the next one is larger than the reserve for it.
+fn outgrow_the_reserve(client: &mut Client, disk: &SmallDisk) -> BTreeSet<u64> {
+    let mut jobs = BTreeSet::new();
+    for count in [400, 1] {
+        put_until_taken(client, &mut jobs, count);
+        Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
+    }
+    put_until_taken(client, &mut jobs, 200);
+    jobs
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
+    with_small_disk(DISK_BYTES, "the full disk", |disk| {
+        let mut server = start(disk);
+        let jobs = outgrow_the_reserve(&mut server.connect(), disk);
+        let checkpoints = std::fs::read_dir(disk.data().join("checkpoints")).unwrap().flatten();
+        let newest = checkpoints.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+        std::fs::write(newest.path(), b"damaged").unwrap();
+        disk.fill();
+        wait_for_log(|| server.log(), "no checkpoint could be made");
+        server.kill();
+        disk.drain();
+        server.restart();
+        expect_jobs(&mut server.connect(), &jobs);
+    });
+}
+
 #[test]
 #[ignore = "long: .ci/run long"]
 fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
-        let (mut client, mut jobs) = (server.connect(), BTreeSet::new());
-        for count in [400, 1] {
-            put_until_taken(&mut client, &mut jobs, count);
-            Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
-        }
-        // The next checkpoint is larger than the reserve for it.
-        put_until_taken(&mut client, &mut jobs, 200);
+        let mut client = server.connect();
+        let jobs = outgrow_the_reserve(&mut client, disk);
         disk.fill();
         // Long names fill the log as quickly as hours of workers that only release their jobs.
         let uses = Vec::from_iter((0..200).map(|tube| format!("use {tube:0>190}\r\n")));

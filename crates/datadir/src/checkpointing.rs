@@ -25,6 +25,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::checkpoint_due::{CheckpointLimits, Due, Usage};
 use crate::codec::{self, SnapshotMeta};
 use crate::cold::ColdRuns;
+use crate::damage::DataFile;
 use crate::history::{CheckpointMade, History};
 use crate::host::Host;
 use crate::listed::ListedRuns;
@@ -185,8 +186,13 @@ impl Checkpointer {
     /// Removes the older of two checkpoints, and returns the index of the other. The next one may fit nowhere else, and
     /// without it the log would end up blocked. Damage may make the older one valuable, so it stays then.
     pub(crate) async fn give_up_older(&mut self) -> Option<u64> {
-        let is_damaged = self.cold.damage().is_some_and(|it| !it.damaged().is_empty());
-        let (&[_, newest], false) = (&self.kept[..], is_damaged) else { return None };
+        let (&[_, newest], Some(damage)) = (&self.kept[..], self.cold.damage()) else {
+            return None;
+        };
+        if !damage.damaged().is_empty() || !damage.reread(DataFile::Checkpoint(newest.index)).await
+        {
+            return None;
+        }
         self.kept = vec![newest];
         let (listed, checkpoints, cold) =
             (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());

@@ -280,7 +280,8 @@ impl Cluster {
     fn why_puts_need_this_member(&self, status: &ClusterStatus) -> Option<String> {
         let full = self.space_reports.lock().full_members(since_boot());
         let takes_puts = |it: &&MemberStatus| could_carry_on(it) && !full.contains(&it.id);
-        let with_this: Members = status.members.iter().filter(takes_puts).map(|it| it.id).collect();
+        let able = status.members.iter().filter(takes_puts).map(|it| it.id);
+        let with_this: Members = able.chain([self.member()]).collect();
         let without_this = &with_this - &Members::from([self.member()]);
         let has_quorum =
             |able: &Members| status.voters.iter().all(|set| (set & able).len() > set.len() / 2);

@@ -93,7 +93,6 @@ impl Writer {
                 created => created.context(Part::Log, "create", &dir.join(hard::NAME))?,
             }
         }
-        self.shared.forget_lost_spares();
         self.next_segment(0)
     }
 
@@ -104,6 +103,7 @@ impl Writer {
         let wanted = self.next_bytes();
         let needed_unit = needed.next_multiple_of(SEGMENT_BYTES_UNIT);
         let wanted = if wanted < needed { needed_unit } else { wanted };
+        self.shared.forget_lost_spares();
         let Some(spare) = self.shared.take_file(wanted, needed, self.at.segment.number)? else {
             return Ok(Room::Missing);
         };
