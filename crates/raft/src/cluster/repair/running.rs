@@ -96,7 +96,8 @@ impl Repair<'_> {
     /// Never completes: the damage ends, or the process does.
     async fn run(mut self) {
         // One incident may have damaged the log too, and no start would get past that. The remedy then changes.
-        let needs_restart = self.remedy != Remedy::Checkpoint;
+        let has_no_repair = matches!(self.require_restart(), Err(Obstacle::Alone));
+        let needs_restart = self.remedy != Remedy::Checkpoint && !has_no_repair;
         while needs_restart && !self.damage.verify(&self.cluster.store.verify_log()).await {
             sleep(RETRY_PAUSE).await;
         }
