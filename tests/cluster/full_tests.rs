@@ -236,22 +236,26 @@ fn fill_and_drain(is_one_frozen: bool) {
         });
     }
     let mut client = Client::unix(&first.data().join("client.sock")).expect("it listens");
-    let (mut jobs, mut refusals) = (0, 0);
-    // Checkpoints free some space after the first refusals, so this goes on for five seconds of them.
+    let (mut jobs, mut refusals, mut status) = (0, 0, String::new());
+    // Checkpoints free some space after the first refusals. So this goes on until all puts have been refused for five
+    // seconds, and reads the status in the middle of that time.
     while refusals < 100 {
         match client.put("0 0 1000", &BODY).expect("the quorum lasts").as_str() {
             "OUT_OF_MEMORY" => {
                 refusals += 1;
+                if refusals == 50 {
+                    status = first.output("cluster status");
+                }
                 std::thread::sleep(Duration::from_millis(50));
             }
             reply => {
-                jobs += 1;
+                (jobs, refusals) = (jobs + 1, 0);
                 assert_eq!(reply, format!("INSERTED {jobs}"));
             }
         }
     }
     assert!(jobs > 500, "only {jobs} jobs fit");
-    assert!(first.output("cluster status").contains("is full, so it refuses puts"));
+    assert!(status.contains("is full, so it refuses puts"), "{status}");
     (1..=jobs).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
     wait_until("puts are accepted again", PATIENCE, || {
         client.put("0 0 1000", &BODY).expect("it serves").starts_with("INSERTED")
