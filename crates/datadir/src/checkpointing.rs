@@ -53,6 +53,9 @@ const COPIES_MAX: usize = 262_144;
 /// The most jobs that are recalled between two entries from run files that cannot be written.
 const RECALLED_JOBS_MAX: usize = 4096;
 
+/// A checkpoint that a member still rejects or borrows after this time is replaced.
+const DEMAND_MAX: Duration = Duration::from_mins(2);
+
 /// The number of records copied between two entries.
 const SLICE_RECORDS: usize = 256;
 
@@ -161,12 +164,13 @@ impl Checkpointer {
         usage.due(self.limits)
     }
 
-    /// Whether a member has rejected this checkpoint, and may have space for a new one, because most jobs are finished.
+    /// Whether a member needs this checkpoint, and may have space for a new one, because workers have finished jobs.
     fn is_too_large_to_send(&self, kept: &KeptCheckpoint) -> bool {
-        let needed_runs = || self.cold.with(|set| set.durable_files().len());
-        self.transfers.was_rejected(kept.index)
-            && (kept.file_bytes / 2 > self.state_bytes + RESERVE_BYTES_MIN
-                || self.listed.of(kept.index).len() > 2 * needed_runs())
+        let Some(demanded_for) = self.transfers.demanded_for(kept.index) else { return false };
+        let needed_runs = self.cold.with(|set| set.durable_files().len());
+        let are_most_jobs_finished = kept.file_bytes / 2 > self.state_bytes + RESERVE_BYTES_MIN
+            || self.listed.of(kept.index).len() > 2 * needed_runs;
+        are_most_jobs_finished || demanded_for > DEMAND_MAX
     }
 
     /// The last entry in the newest checkpoint.
@@ -194,16 +198,23 @@ impl Checkpointer {
             return None;
         }
         self.kept = vec![newest];
-        let (listed, checkpoints, cold) =
-            (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());
-        let remove = move || {
-            checkpoints.remove_before(newest.index)?;
-            listed.forget_removed(&checkpoints, &cold)
-        };
-        if let Err(error) = offload::blocking(remove).await {
+        let checkpoints = self.checkpoints.clone();
+        if let Err(error) = offload::blocking(move || checkpoints.remove_before(newest.index)).await
+        {
             tracing::warn!("cannot remove an old checkpoint: {}", Chain(&error));
         }
+        self.forget_removed().await;
         Some(newest.index)
+    }
+
+    /// Releases the run files that only removed checkpoints have listed.
+    async fn forget_removed(&self) {
+        let (listed, checkpoints, cold) =
+            (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());
+        let forget = move || listed.forget_removed(&checkpoints, &cold);
+        if let Err(error) = offload::blocking(forget).await {
+            tracing::warn!("removal of unused run files may be delayed: {}", Chain(&error));
+        }
     }
 
     /// Makes a checkpoint of the present state, and sets it as the newest in `state`.
@@ -359,12 +370,7 @@ impl Checkpointer {
         let surplus = (self.kept.len() + 1).saturating_sub(KEPT_MAX);
         self.kept.drain(..surplus);
         self.kept.push(KeptCheckpoint { applied_ops, ..KeptCheckpoint::found(info) });
-        let (listed, checkpoints, cold) =
-            (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());
-        let forget = move || listed.forget_removed(&checkpoints, &cold);
-        if let Err(error) = offload::blocking(forget).await {
-            tracing::warn!("removal of unused run files may be delayed: {}", Chain(&error));
-        }
+        self.forget_removed().await;
         let (index, bytes) = (info.head.applied_index, info.file_bytes);
         let made = CheckpointMade { index, at: self.clock.wall_nanos(), jobs, bytes, millis };
         let history = Arc::clone(&self.history);

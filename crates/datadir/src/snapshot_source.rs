@@ -56,9 +56,18 @@ pub(crate) struct Transfers {
     running: Mutex<BTreeMap<u64, usize>>,
     /// The newest checkpoint.
     newest: Mutex<Weak<SnapshotSource>>,
-    /// The last entry of the checkpoint that a receiver has rejected last.
-    rejected: Mutex<Option<u64>>,
+    demand: Mutex<Option<Demand>>,
     background: BackgroundHandle,
+}
+
+/// A checkpoint that another member needs, and may have no space for.
+#[derive(Clone, Copy)]
+struct Demand {
+    /// Its last entry.
+    index: u64,
+    /// The boot times of the first and the last time that it was rejected or lent.
+    first_at: Duration,
+    last_at: Duration,
 }
 
 /// Closes a file on the background thread: if it has been removed, that frees all its blocks.
@@ -124,9 +133,11 @@ impl SnapshotSource {
         std::iter::once(self.checkpoint()).chain(self.runs().iter().map(DataFile::from)).collect()
     }
 
-    /// Notes that a receiver has rejected it, for example for lack of space.
-    pub(crate) fn note_rejection(&self) {
-        *self.transfers.rejected.lock() = Some(self.index());
+    /// Notes that a member needs it, and may have space only for a smaller one. It is then replaced sooner.
+    pub fn note_demand(&self) {
+        let (mut demand, index, now) = (self.transfers.demand.lock(), self.index(), since_boot());
+        let first_at = demand.filter(|it| it.index == index).map_or(now, |it| it.first_at);
+        *demand = Some(Demand { index, first_at, last_at: now });
     }
 
     /// Has the checkpoint and the last run file of a failed transfer verified.
@@ -237,7 +248,7 @@ impl Transfers {
         Self {
             running: Mutex::default(),
             newest: Mutex::default(),
-            rejected: Mutex::default(),
+            demand: Mutex::default(),
             background,
         }
     }
@@ -247,8 +258,10 @@ impl Transfers {
         self.running.lock().first_key_value().map(|(index, _)| index + 1)
     }
 
-    pub(crate) fn was_rejected(&self, index: u64) -> bool {
-        *self.rejected.lock() == Some(index)
+    /// For how long members have kept needing the checkpoint at `index`; `None` if none has needed it.
+    pub(crate) fn demanded_for(&self, index: u64) -> Option<Duration> {
+        let demand = self.demand.lock().filter(|it| it.index == index)?;
+        Some(demand.last_at.saturating_sub(demand.first_at))
     }
 
     fn opened(&self, source: &Arc<SnapshotSource>) {

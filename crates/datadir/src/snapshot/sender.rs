@@ -97,7 +97,7 @@ pub async fn send<C: Call>(
         transfer.source.suspect(transfer.last_run);
     }
     if matches!(sent, Err(SendError::Refused { .. })) {
-        transfer.source.note_rejection();
+        transfer.source.note_demand();
     }
     sent
 }

@@ -25,8 +25,6 @@ pub(crate) struct RepairState {
     pub(crate) restart_due: Notify,
     /// The checkpoint that each other member is downloading.
     pub(super) loans: Mutex<BTreeMap<u64, Loan>>,
-    /// The index of the checkpoint that was lent last, and the tick at which it was first lent.
-    pub(super) last_lent: Mutex<Option<(u64, u64)>>,
 }
 
 /// Keeps the files of a checkpoint while another member downloads them.
@@ -62,13 +60,17 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    fn fix(&self, member: u64, setup: Setup) -> String {
+    /// A server without peers has the only copy of its jobs, so it must keep its data directory.
+    fn fix(&self, member: u64, setup: Setup, has_peers: bool) -> String {
         let replace =
             format!("stop it while the others have a quorum, and {}", setup.how_to_replace(member));
         match self {
             Self::Alone => LAST_RESORT.to_owned(),
             Self::Replay => "restart it soon, because its log keeps growing until then".to_owned(),
             Self::Embedded | Self::RolledBack => replace,
+            Self::FailingDisk if !has_peers => {
+                "stop it, move its data directory to another disk, and delete the file `integrity` in it, which counts the damage".to_owned()
+            }
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
                 "delete no data directory if all are damaged, because each member may have jobs that the others lack. While \
@@ -78,6 +80,11 @@ impl Obstacle {
                 "start the other members, or check their logs. The repair then continues. If all of them were replaced \
                  while it was away, {replace}"
             ),
+            Self::Disk(_) if !has_peers => {
+                "free disk space outside of its data directory. Keep the server running until this problem has ended, \
+                 because only its memory may have the jobs"
+                    .to_owned()
+            }
             Self::Disk(_) => format!(
                 "free disk space outside of its data directory, and the repair continues within a minute. Otherwise, move it to a larger disk: {replace}"
             ),
@@ -99,6 +106,7 @@ pub(super) fn problems(
     damage: &Damage,
     obstacle: Option<&Obstacle>,
 ) -> Vec<Problem> {
+    let fix_for = |obstacle: &Obstacle| obstacle.fix(member, setup, !damage.peers().is_empty());
     let of_files = damage.main_error().map(|first| {
         let found = match damage.damaged().len() {
             1 => format!("member {member} has a damaged file ({first})"),
@@ -108,23 +116,13 @@ pub(super) fn problems(
             None => {
                 ("is repairing itself".to_owned(), "wait, and check its disk for errors".to_owned())
             }
-            Some(obstacle @ Obstacle::Disk(_)) if damage.peers().is_empty() => (
-                obstacle.to_string(),
-                "free disk space outside of its data directory. Keep the server running until this problem has ended, \
-                 because only its memory may have the jobs"
-                    .to_owned(),
-            ),
-            Some(obstacle) => (obstacle.to_string(), obstacle.fix(member, setup)),
+            Some(obstacle) => (obstacle.to_string(), fix_for(obstacle)),
         };
         ProblemKind::Damaged.found(format!("{found}, and {state}"), &fix)
     });
     let of_disk = (damage.incidents() >= REPAIRS_MAX).then(|| {
         let text = format!("the disk of member {member} has damaged files at least {REPAIRS_MAX} times within a week, so further damage is not repaired");
-        let fix = match damage.peers().is_empty() {
-            true => "stop it, move its data directory to another disk, and delete the file `integrity` in it, which counts the damage".to_owned(),
-            false => Obstacle::FailingDisk.fix(member, setup),
-        };
-        ProblemKind::DiskFailing.found(text, &fix)
+        ProblemKind::DiskFailing.found(text, &fix_for(&Obstacle::FailingDisk))
     });
     of_files.into_iter().chain(of_disk).collect()
 }

@@ -26,9 +26,6 @@ const PIECE_PAUSE: Duration = Duration::from_millis(10);
 /// A checkpoint is released if its borrower has not asked for this long.
 const LOAN_IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// A checkpoint that is still being borrowed after this time is replaced.
-const OFFER_AGE_MAX: Duration = Duration::from_mins(2);
-
 /// How long a request waits for an empty entry to be committed.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -92,7 +89,7 @@ impl Cluster {
         let usable =
             source.filter(|it| it.info().head.applied_index >= index_min && !is_damaged(it));
         if let Some(source) = usable {
-            self.renew_if_stale(source.info().head.applied_index);
+            source.note_demand();
             let offer = Offer::of(&source, level);
             self.repair.loans.lock().insert(member, Loan { source, used_at: self.lease.tick() });
             return RepairAnswer::Offer(offer);
@@ -117,16 +114,6 @@ impl Cluster {
             Ok(Err(error)) => RepairAnswer::Unable(format!("it cannot replay its log: {error}")),
             // This member is stopping.
             Err(_) => RepairAnswer::NotYet,
-        }
-    }
-
-    /// Workers may have finished so many jobs that a new checkpoint fits on a disk where this one does not.
-    fn renew_if_stale(&self, checkpoint: u64) {
-        let (mut last_lent, now) = (self.repair.last_lent.lock(), self.lease.tick());
-        last_lent.take_if(|(index, _)| *index != checkpoint);
-        let (_, since) = *last_lent.get_or_insert((checkpoint, now));
-        if now - since > ticks(OFFER_AGE_MAX) {
-            self.store.state.want_checkpoint(self.replica.applied_index());
         }
     }
 
