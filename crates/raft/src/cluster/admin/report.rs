@@ -279,14 +279,10 @@ impl Cluster {
     /// Puts need a quorum with disk space. If they have none anyway, a member may stop, for example to get a larger disk.
     fn why_puts_need_this_member(&self, status: &ClusterStatus) -> Option<String> {
         let full = self.space_reports.lock().full_members(since_boot());
-        let takes_puts = |it: &&MemberStatus| could_carry_on(it) && !full.contains(&it.id);
-        let able = status.members.iter().filter(takes_puts).map(|it| it.id);
-        let with_this: Members = able.chain([self.member()]).collect();
-        let without_this = &with_this - &Members::from([self.member()]);
-        let has_quorum =
-            |able: &Members| status.voters.iter().all(|set| (set & able).len() > set.len() / 2);
-        let is_needed =
-            self.store.gauges.has_room() && has_quorum(&with_this) && !has_quorum(&without_this);
+        let full_or_this = &full | &Members::from([self.member()]);
+        let is_needed = self.store.gauges.has_room()
+            && Votes::without(status, &full).is_quorum()
+            && !Votes::without(status, &full_or_this).is_quorum();
         let member = full.first().filter(|_| is_needed)?;
         Some(format!("the disk of member {member} is full, so the others would refuse all puts"))
     }
@@ -309,26 +305,45 @@ impl Cluster {
     }
 }
 
+/// The votes in the voter set that is furthest from its quorum. Each set needs its own.
+#[derive(Default)]
+struct Votes {
+    /// The voters that remain.
+    others: usize,
+    /// Those of them that are reachable and caught up.
+    up: usize,
+    needed: usize,
+}
+
+impl Votes {
+    fn without(status: &ClusterStatus, absent: &Members) -> Self {
+        let ids = |is_meant: fn(&MemberStatus) -> bool| -> Members {
+            status.members.iter().filter(|it| is_meant(it)).map(|it| it.id).collect()
+        };
+        let up = &ids(could_carry_on) - absent;
+        let mut voters = status.voters.clone();
+        if voters.is_empty() {
+            // A leader of an older release does not report the voter sets.
+            voters.push(ids(|it| it.role != Role::Learner));
+        }
+        let votes = voters.iter().map(|set| Self {
+            others: (set - absent).len(),
+            up: (set & &up).len(),
+            needed: set.len() / 2 + 1,
+        });
+        votes.max_by_key(|it| it.needed.saturating_sub(it.up)).unwrap_or_default()
+    }
+
+    fn is_quorum(&self) -> bool {
+        self.up >= self.needed
+    }
+}
+
 /// Whether every active voter set keeps its quorum without `member`, and the explanation for the
 /// operator.
 fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
-    let ids = |is_meant: fn(&MemberStatus) -> bool| -> Members {
-        status.members.iter().filter(|it| is_meant(it)).map(|it| it.id).collect()
-    };
-    let mut up = ids(could_carry_on);
-    up.remove(&member);
-    let mut voters = status.voters.clone();
-    if voters.is_empty() {
-        // A leader of an older release does not report the voter sets.
-        voters.push(ids(|it| it.role != Role::Learner));
-    }
-    let figures = voters.iter().map(|set| {
-        let others = set.iter().filter(|voter| **voter != member).count();
-        ((set & &up).len(), set.len() / 2 + 1, others)
-    });
-    // Each set needs its own quorum. Report the one that is furthest from it.
-    let scarcest = figures.max_by_key(|(up, needed, _)| needed.saturating_sub(*up));
-    let (up, needed, others) = scarcest.unwrap_or_default();
+    let votes = Votes::without(status, &Members::from([member]));
+    let Votes { others, up, needed } = votes;
     let reason = match status.leader {
         None => "no leader is elected".to_owned(),
         Some(_) if others == 0 => "it is the only voter".to_owned(),
@@ -339,7 +354,7 @@ fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
             )
         }
     };
-    (status.leader.is_some() && up >= needed, reason)
+    (status.leader.is_some() && votes.is_quorum(), reason)
 }
 
 /// True if a member is reachable and caught up.
