@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs};
+use crate::metrics::get;
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
 #[test]
@@ -341,6 +344,32 @@ fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
         }
         let _server = start();
         expect_jobs(&mut client(), 1000);
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn an_unreadable_log_file_counts_toward_a_failing_disk_but_a_deleted_one_does_not() {
+    for is_deleted in [false, true] {
+        let mut machine = Machine::new();
+        if !is_deleted {
+            let strace =
+                "strace -D -f -qq -o /dev/null -e inject=openat:error=EIO -P data/wal/log-2";
+            machine.wrapper = strace.split(' ').map(Into::into).collect();
+        }
+        let port = machine.port + 80;
+        let _server =
+            machine.serve(&format!("-b data -l unix:socket --metrics {port}"), "ready, listening");
+        put_jobs(&mut Client::unix(&machine.path("socket")).unwrap(), 1000);
+        if is_deleted {
+            fs::remove_file(machine.path("data/wal/log-2")).unwrap();
+        }
+        machine.output("backup --to backup -b data");
+        wait_for_log(|| machine.log(), "found a damaged file");
+        // The metrics are read once per second.
+        thread::sleep(Duration::from_secs(2));
+        let incidents = get(port, "/metrics").value("beanpole_damage_incidents");
+        assert_eq!(incidents, Some(if is_deleted { 0.0 } else { 1.0 }));
     }
 }
 

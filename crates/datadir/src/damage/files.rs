@@ -116,6 +116,11 @@ impl DataFiles {
             && ["runs", "checkpoints"].map(|it| restore(self.dir.join(it))).contains(&true)
     }
 
+    /// False if it exists, or if an error of the disk hides whether it does.
+    pub(crate) fn is_deleted(&self, file: DataFile) -> bool {
+        self.disk.open(&self.path(file)).is_err_and(|it| it.kind() == std::io::ErrorKind::NotFound)
+    }
+
     /// The length of a file, bytes; `None` if it cannot be opened.
     pub(crate) fn length(&self, path: &Path) -> Option<u64> {
         self.disk.open(path).and_then(|file| file.length()).ok()

@@ -175,8 +175,7 @@ impl Damage {
         reached("damage found");
         tracing::error!(target: "beanpole", "found a damaged file: {}", Chain(error));
         // A cleanup script may take segments for log files, which says nothing about the disk.
-        let is_deleted_log =
-            file.is_segment() && self.files.length(&self.files.path(file)).is_none();
+        let is_deleted_log = file.is_segment() && self.files.is_deleted(file);
         self.change(|record| {
             if record.damaged.is_empty() {
                 record.fatal_reads = 0;
