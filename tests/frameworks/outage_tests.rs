@@ -1,12 +1,15 @@
 //! Laravel's long-lived processes continue in their tube after an outage or a lost connection.
 
 use std::collections::BTreeSet;
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use beanpole_chaos::testbed::manual::snippet;
 use rustix::process::Signal;
 
 use super::application::Framework;
+use super::deployment::shell;
 use super::site::Site;
 use crate::support::{
     Cluster, PATIENCE, Process, cluster_options, free_port, now, wait_for_log, wait_until,
@@ -33,6 +36,13 @@ fn start_agent(site: &Site, command: &str) -> Process {
     let agent = site.spawn(command);
     wait_for_log(|| site.read("log").split_off(earlier), "listening on");
     agent
+}
+
+/// Passes `socket` to the agent as systemd does.
+fn start_agent_at(socket: &TcpListener, site: &Site, command: &str) -> Process {
+    let agent = command.replacen("beanpole", "env LISTEN_FDS=1 LISTEN_PID=$$ \"$0\"", 1);
+    let mut shell = shell(site.dir(), &format!("{agent} 3<&1 >>log 2>&1"));
+    Process::start(shell.stdout(OwnedFd::from(socket.try_clone().unwrap()))).expect("it starts")
 }
 
 /// Waits until a connection of the producer has accepted several more jobs.
@@ -83,20 +93,15 @@ fn a_producer_and_a_worker_reconnect_to_their_tube() {
         return;
     }
     let (_cluster, mut site, command) = deploy("fallback.php");
-    let mut agent = start_agent(&site, &command);
+    // The port stays open during the restart, as it does under systemd. pheanstalk 4 then reconnects silently.
+    let socket = TcpListener::bind(("127.0.0.1", site.port())).unwrap();
+    let mut agent = start_agent_at(&socket, &site, &command);
     let producer = site.spawn("php artisan produce");
     wait_for_dispatches(&site, "beanstalkd");
     site.work_until("a job has run", |site| !site.read("done").is_empty());
-    // Frozen processes never find the port closed, as if systemd held it. pheanstalk 4 then reconnects silently.
-    for process in [&producer, site.worker()] {
-        process.signal(Signal::STOP).unwrap();
-    }
     agent.signal(Signal::INT).unwrap();
     agent.wait_for_end(PATIENCE).unwrap();
-    let _agent = start_agent(&site, &command);
-    for process in [&producer, site.worker()] {
-        process.signal(Signal::CONT).unwrap();
-    }
+    let _agent = start_agent_at(&socket, &site, &command);
     wait_for_dispatches(&site, "beanstalkd");
     assert!(finish(&mut site, producer) <= 2, "only one put and one job were in flight");
     assert_eq!(site.read("database"), "");

@@ -46,6 +46,10 @@ impl Site {
         self.dir.path()
     }
 
+    pub(super) fn port(&self) -> u16 {
+        self.port
+    }
+
     pub(super) fn write(&self, file: &str, text: &str) {
         php::write(self.dir(), file, text);
     }
@@ -87,10 +91,6 @@ impl Site {
             }
             thread::sleep(Duration::from_millis(50));
         }
-    }
-
-    pub(super) fn worker(&self) -> &Process {
-        self.worker.as_ref().expect("`work_until` has started it")
     }
 
     fn ask(&self, command: &str) -> String {
