@@ -554,7 +554,7 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         install_snapshot_timeout: 30_000,
-        // It does not grow, because the cluster tolerates no other failure until a returning member has caught up.
+        // Only for snapshots, which a member with a full disk may reject for days. It doubles up to one second.
         backoff: Some("50ms".to_owned()),
         ..Config::default()
     };

@@ -72,6 +72,26 @@ pub(super) async fn a_cut_between_two_members_causes_no_election() -> Result<()>
     Ok(())
 }
 
+pub(super) async fn a_member_that_returns_can_replace_another_in_the_quorum_at_once() -> Result<()>
+{
+    let cluster = three().await?;
+    for away in [1_700, 2_200, 4_000] {
+        let [leader, returning, other] = roles(&cluster).await?;
+        network::change(between(leader, returning), |way| way.is_refusing = true);
+        put(&cluster, leader, "missed", "0 0 60").await?;
+        sleep(away).await;
+        network::heal();
+        cluster.set_frozen(other, true);
+        let began = millis();
+        put(&cluster, leader, "afterwards", "0 0 60").await?;
+        let after = millis() - began;
+        ensure!(after < 300, "a put took {after} ms, after an absence of {away} ms");
+        cluster.set_frozen(other, false);
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}
+
 /// Only the leader writes that a member is heard again, so this one has to write it about itself.
 pub(super) async fn a_silent_member_that_becomes_leader_serves_its_waiting_clients() -> Result<()> {
     let cluster = three().await?;

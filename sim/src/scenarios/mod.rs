@@ -52,6 +52,7 @@ pub fn all() -> Vec<Scenario> {
             an_isolated_member_closes_its_clients_until_it_is_back,
             clients_of_others_do_not_notice_a_one_way_cut,
             a_cut_between_two_members_causes_no_election,
+            a_member_that_returns_can_replace_another_in_the_quorum_at_once,
             a_silent_member_that_becomes_leader_serves_its_waiting_clients,
             the_clock_of_a_deposed_leader_is_not_followed,
             a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one,

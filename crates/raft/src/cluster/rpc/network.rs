@@ -11,7 +11,9 @@ use bytes::Bytes;
 use futures_util::Stream;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::network::{
+    Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential,
+};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -35,6 +37,10 @@ use beanpole_system::simulated::reached;
 
 /// The backoff after a failed attempt to connect for a snapshot.
 const DIAL_PAUSE: Duration = Duration::from_millis(50);
+
+/// The backoff after a failed attempt to replicate. It does not grow, because the cluster tolerates no other failure
+/// until a returning member has caught up.
+const APPEND_PAUSE: Duration = Duration::from_millis(50);
 
 /// Creates openraft's RPC clients.
 #[derive(Clone)]
@@ -132,6 +138,10 @@ impl MemberClient {
 
 impl RaftNetworkV2<TypeConfig> for MemberClient {
     type SnapshotData = SnapshotData;
+
+    fn backoff(&self) -> Option<Backoff> {
+        (self.purpose == Purpose::Append).then(|| Backoff::new(std::iter::repeat(APPEND_PAUSE)))
+    }
 
     async fn append_entries(
         &mut self,
