@@ -239,6 +239,7 @@ impl Cluster {
         self.wait_until("the administration socket of a new member", TOGETHER_WITHIN, |_| {
             admin::status(&data).is_ok()
         })
+        .map_err(|why| format!("{why}\n{}", self.members[member].log_tail()))
     }
 
     /// The status of the cluster from each member that answers.

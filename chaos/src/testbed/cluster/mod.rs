@@ -31,7 +31,9 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::clock::now;
-use crate::testbed::{Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PATIENCE, Tokens};
+use crate::testbed::{
+    Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PATIENCE, Random, Tokens,
+};
 use member::Member;
 use network::Network;
 
@@ -153,7 +155,7 @@ impl Cluster {
         let mut network = if options.has_cables {
             Network::cables(options.members)?
         } else {
-            Network::loopback()
+            Network::loopback(Random::new(Random::fresh_seed()))?
         };
         if options.distance != Way::default() {
             network.set_distance(options.distance)?;

@@ -27,6 +27,8 @@ const ATTEMPTS_MAX: usize = 20;
 
 /// The most members of a cluster, as many as there are addresses.
 const MEMBERS_MAX: u8 = 60;
+/// The UDP port that a cluster binds on its first loopback address, to claim all of them.
+const CLAIM_PORT: u16 = 11399;
 /// The routing table that leads into the switch.
 const SWITCH_TABLE: &str = "77";
 /// The routing table that leads into the middle itself.
@@ -41,8 +43,12 @@ const IN_PRIORITY: &str = "400";
 /// The network between the members of a cluster and the test.
 #[derive(Debug)]
 pub(super) enum Network {
-    /// The second and third byte of the addresses in 127.0.0.0/8.
-    Loopback([u8; 2]),
+    Loopback {
+        /// The second and third byte of the addresses in 127.0.0.0/8.
+        net: [u8; 2],
+        /// Keeps other clusters from choosing them, also those of other processes.
+        _claim: UdpSocket,
+    },
     Cables(Box<Cables>),
 }
 
@@ -131,9 +137,23 @@ pub fn can_worsen() -> Result<(), String> {
 
 impl Network {
     /// A network of loopback addresses that no other cluster uses.
-    pub(super) fn loopback() -> Self {
-        let bits = Random::new(Random::fresh_seed()).bits().to_le_bytes();
-        Self::Loopback([bits[0].max(1), bits[1]])
+    ///
+    /// # Errors
+    ///
+    /// No address can be bound.
+    pub(super) fn loopback(mut random: Random) -> Result<Self, String> {
+        let mut attempt = 1;
+        loop {
+            let bits = random.bits().to_le_bytes();
+            let net = [bits[0].max(1), bits[1]];
+            match UdpSocket::bind((Ipv4Addr::new(127, net[0], net[1], 1), CLAIM_PORT)) {
+                Ok(claim) => return Ok(Self::Loopback { net, _claim: claim }),
+                Err(error) if attempt == ATTEMPTS_MAX => {
+                    return Err(format!("cannot claim loopback addresses: {error}"));
+                }
+                Err(_) => attempt += 1,
+            }
+        }
     }
 
     /// A network with cables for this many members.
@@ -156,7 +176,7 @@ impl Network {
     /// The address of a member.
     pub(super) fn address(&self, member: u8) -> Ipv4Addr {
         match self {
-            Self::Loopback([b, c]) => Ipv4Addr::new(127, *b, *c, member + 1),
+            Self::Loopback { net: [b, c], .. } => Ipv4Addr::new(127, *b, *c, member + 1),
             Self::Cables(cables) => cables.address(member),
         }
     }
@@ -164,7 +184,7 @@ impl Network {
     /// A command that runs `program` in the network of the member.
     pub(super) fn command(&self, member: u8, program: &Path) -> Command {
         match self {
-            Self::Loopback(_) => Command::new(program),
+            Self::Loopback { .. } => Command::new(program),
             // The command replaces itself by the program, which so has the same process id.
             Self::Cables(cables) => inside(&cables.namespace(member), program),
         }
@@ -280,7 +300,7 @@ impl Network {
     /// What this machine or this user lacks.
     pub(super) fn reset(&self, member: u8) -> Result<(), String> {
         match self {
-            Self::Loopback(_) => {
+            Self::Loopback { .. } => {
                 let address = self.address(member).to_string();
                 run(Command::new("ss").args(["-K", "-t", "src", &address, "or", "dst", &address]))
             }
@@ -312,7 +332,7 @@ impl Network {
     fn as_cables(&mut self) -> Result<&mut Cables, String> {
         match self {
             Self::Cables(cables) => Ok(cables),
-            Self::Loopback(_) => Err("members have no cables".to_owned()),
+            Self::Loopback { .. } => Err("members have no cables".to_owned()),
         }
     }
 }
@@ -511,4 +531,15 @@ fn in_namespace(namespace: &str, arguments: &[&str]) -> Result<(), String> {
 fn ip(arguments: &[&str]) -> Result<(), String> {
     run(Command::new("ip").args(arguments))
         .map_err(|what| format!("ip {}: {what}", arguments.join(" ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clusters_that_draw_the_same_loopback_addresses_get_different_ones() {
+        let [first, second] = [(); 2].map(|()| Network::loopback(Random::new(1)).unwrap());
+        assert_ne!(first.address(0), second.address(0));
+    }
 }
