@@ -14,7 +14,7 @@ use beanpole_system::disk::{Disk, RealDisk};
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DirectoryLock {
-    _locked: OwnedFd,
+    locked: OwnedFd,
     created: Vec<PathBuf>,
 }
 
@@ -28,7 +28,7 @@ impl DirectoryLock {
         let created = dir.ancestors().take_while(|it| !it.exists()).map(Path::to_owned).collect();
         RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
         match lock_dir(dir, FlockOperation::NonBlockingLockExclusive) {
-            Ok(_locked) => Ok(Self { _locked, created }),
+            Ok(locked) => Ok(Self { locked, created }),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 Err(SetupError::Refused(format!(
                     "another process is using {}: wait for that command, or stop the member that waits there",
@@ -44,5 +44,22 @@ impl Drop for DirectoryLock {
     fn drop(&mut self) {
         // The first directory that is not empty ends this.
         _ = self.created.iter().try_for_each(rustix::fs::rmdir);
+        // Closing is not enough: a child that another thread is starting shares the lock until its `exec`.
+        _ = rustix::fs::flock(&self.locked, FlockOperation::Unlock);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_although_a_copy_of_its_descriptor_is_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = DirectoryLock::take(dir.path()).unwrap();
+        let _copy = lock.locked.try_clone().unwrap();
+        assert!(DirectoryLock::take(dir.path()).is_err());
+        drop(lock);
+        DirectoryLock::take(dir.path()).unwrap();
     }
 }
