@@ -42,7 +42,8 @@ fn start_agent(site: &Site, command: &str) -> Process {
 fn start_agent_at(socket: &TcpListener, site: &Site, command: &str) -> Process {
     let agent = command.replacen("beanpole", "env LISTEN_FDS=1 LISTEN_PID=$$ \"$0\"", 1);
     let mut shell = shell(site.dir(), &format!("{agent} 3<&1 >>log 2>&1"));
-    Process::start(shell.stdout(OwnedFd::from(socket.try_clone().unwrap()))).expect("it starts")
+    let socket = OwnedFd::from(socket.try_clone().expect("a socket can be duplicated"));
+    Process::start(shell.stdout(socket)).expect("it starts")
 }
 
 /// Waits until a connection of the producer has accepted several more jobs.
