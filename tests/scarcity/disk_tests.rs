@@ -155,6 +155,16 @@ fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
     });
 }
 
+/// Writes about 40 kB of log per round, and changes no job. Long names do that as quickly as hours of workers that only
+/// release their jobs.
+fn write_log(server: &Server, client: &mut Client, rounds: usize) {
+    let uses = Vec::from_iter((0..200).map(|tube| format!("use {tube:0>190}\r\n")));
+    for _ in 0..rounds {
+        client.send(uses.concat().as_bytes()).unwrap();
+        uses.iter().for_each(|_| assert!(client.reply(PATIENCE).is_some(), "{}", server.log()));
+    }
+}
+
 #[test]
 #[ignore = "long: .ci/run long"]
 fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
@@ -163,14 +173,47 @@ fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
         let mut client = server.connect();
         let jobs = outgrow_the_reserve(&mut client, disk);
         disk.fill();
-        // Long names fill the log as quickly as hours of workers that only release their jobs.
-        let uses = Vec::from_iter((0..200).map(|tube| format!("use {tube:0>190}\r\n")));
-        for _ in 0..500 {
-            client.send(uses.concat().as_bytes()).unwrap();
-            uses.iter().for_each(|_| assert!(client.reply(PATIENCE).is_some(), "{}", server.log()));
-        }
+        write_log(&server, &mut client, 500);
         expect_the_rest_works(&mut client, 1);
         expect_jobs(&mut client, &jobs);
+        server.restart();
+        expect_jobs(&mut server.connect(), &jobs);
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_restarted_server_gives_up_its_older_checkpoint_too() {
+    with_small_disk(DISK_BYTES, "the full disk", |disk| {
+        let mut server = start(disk);
+        let jobs = outgrow_the_reserve(&mut server.connect(), disk);
+        server.kill();
+        disk.fill();
+        server.restart();
+        let mut client = server.connect();
+        write_log(&server, &mut client, 300);
+        expect_jobs(&mut client, &jobs);
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn workers_get_the_space_of_a_checkpoint_that_does_not_fit() {
+    with_small_disk(DISK_BYTES, "the full disk", |disk| {
+        let mut server = start(disk);
+        let mut client = server.connect();
+        let mut jobs = BTreeSet::new();
+        put_until_taken(&mut client, &mut jobs, 400);
+        Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
+        put_until_taken(&mut client, &mut jobs, 600);
+        disk.fill();
+        // This is more than the log's own files hold, and less than the disk has once the old log is removed.
+        write_log(&server, &mut client, 130);
+        let finished = jobs.split_off(&100);
+        let deletes = String::from_iter(finished.iter().map(|id| format!("delete {id}\r\n")));
+        client.send(deletes.as_bytes()).unwrap();
+        finished.iter().for_each(|_| assert_eq!(client.reply_line().unwrap(), "DELETED"));
+        write_log(&server, &mut client, 300);
         server.restart();
         expect_jobs(&mut server.connect(), &jobs);
     });

@@ -53,6 +53,8 @@ pub(crate) struct Usage {
     pub is_short: bool,
     /// The log itself waits for space.
     pub is_stalled: bool,
+    /// The last attempt to make a checkpoint has failed.
+    pub has_failed: bool,
 }
 
 /// What has to be done to keep the log short.
@@ -65,6 +67,9 @@ pub(crate) struct Due {
     /// Write an empty entry. A checkpoint would free space, but there is no new entry since the
     /// last one, so puts would be refused for ever.
     pub entry: bool,
+    /// Let the log take one segment from the space that is kept for a checkpoint. No checkpoint can free any space until
+    /// clients have deleted jobs, and they need the log for that.
+    pub borrow: bool,
     pub checkpoint: bool,
 }
 
@@ -84,13 +89,17 @@ impl Usage {
         let shrinks = newest_bytes.saturating_sub(self.state_bytes)
             >= limits.log_bytes_min.max(self.state_bytes);
         let helps = self.is_short && is_worth_it;
+        let checkpoint =
+            self.has_new_entry && (is_long || shrinks || is_filling_up || helps || self.is_wanted);
+        let is_purged = self.log_bytes < self.new_log_bytes + FREED_BYTES_MIN;
+        let is_waiting_useless = if checkpoint { self.has_failed } else { self.is_stalled };
         Due {
             purge: self.is_stalled
                 && self.newest_bytes.is_some()
                 && self.log_bytes >= FREED_BYTES_MIN,
-            entry: helps && !self.has_new_entry && self.newest_bytes.is_some(),
-            checkpoint: self.has_new_entry
-                && (is_long || shrinks || is_filling_up || helps || self.is_wanted),
+            entry: helps && !self.has_new_entry && self.newest_bytes.is_some() && !self.is_stalled,
+            borrow: is_purged && is_waiting_useless,
+            checkpoint,
         }
     }
 }
@@ -103,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_checkpoint_is_due_when_the_log_is_long_or_fills_the_disk() {
-        let (purge, entry, checkpoint) = (true, true, true);
+        let (purge, entry, borrow, checkpoint) = (true, true, true, true);
         let nothing = Due::default();
         let calm = Usage {
             log_bytes: 300 * MIB,
@@ -148,10 +157,26 @@ mod tests {
                 nothing,
             ),
             ("puts are refused, and nothing is new", idle, Due { entry, ..nothing }),
+            ("the log has no room", Usage { is_stalled: true, ..idle }, Due { purge, ..nothing }),
             (
-                "the log has no room",
-                Usage { is_stalled: true, ..idle },
-                Due { purge, entry, ..nothing },
+                "the log has no room, and nothing is left to purge",
+                Usage { is_stalled: true, log_bytes: 0, ..idle },
+                Due { borrow, ..nothing },
+            ),
+            (
+                "a checkpoint has failed, and a purge may make room for it",
+                Usage { is_stalled: true, has_failed: true, ..short },
+                Due { purge, checkpoint, ..nothing },
+            ),
+            (
+                "a checkpoint has failed, and nothing is left to purge",
+                Usage { has_failed: true, log_bytes: 100 * MIB, ..short },
+                Due { borrow, checkpoint, ..nothing },
+            ),
+            (
+                "nothing is left to purge, but a checkpoint may still fit",
+                Usage { is_stalled: true, log_bytes: 100 * MIB, ..short },
+                Due { purge, checkpoint, ..nothing },
             ),
             (
                 "the log has no room before the first checkpoint",

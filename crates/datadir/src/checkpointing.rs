@@ -160,6 +160,7 @@ impl Checkpointer {
             left_bytes: space.left_bytes(),
             is_short: space.is_short(),
             is_stalled: log.stalled,
+            has_failed: state.checkpoint_failure().is_some(),
         };
         usage.due(self.limits)
     }
@@ -190,10 +191,14 @@ impl Checkpointer {
     /// Removes the older of two checkpoints, and returns the index of the other. The next one may fit nowhere else, and
     /// without it the log would end up blocked. Damage may make the older one valuable, so it stays then.
     pub(crate) async fn give_up_older(&mut self) -> Option<u64> {
-        let (&[_, newest], Some(damage)) = (&self.kept[..], self.cold.damage()) else {
-            return None;
-        };
-        if !damage.damaged().is_empty() || !damage.reread(DataFile::Checkpoint(newest.index)).await
+        let (newest, damage) = (*self.kept.last()?, self.cold.damage()?);
+        // `kept` lacks the older checkpoint after a restart.
+        let checkpoints = self.checkpoints.clone();
+        let indexes = offload::blocking(move || checkpoints.list()).await.ok()?;
+        let has_older = indexes.iter().any(|index| *index < newest.index);
+        if !has_older
+            || !damage.damaged().is_empty()
+            || !damage.reread(DataFile::Checkpoint(newest.index)).await
         {
             return None;
         }

@@ -47,7 +47,8 @@ struct SpaceNeeds {
 /// How much free space is left alone, bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shares {
-    /// The log leaves enough for one checkpoint: without it, no log could be removed.
+    /// The log leaves enough for one checkpoint: without it, no log could be removed. The log subtracts the ballast
+    /// itself, because a checkpoint gives that up between two measurements.
     log_leaves: u64,
     /// Puts leave enough for two checkpoints and everything else that frees space. Two, because
     /// only the second frees the log after the first.
@@ -60,7 +61,7 @@ impl SpaceNeeds {
         let grown = self.checkpoint.saturating_sub(self.replaced);
         let checkpoints = (checkpoint + grown).saturating_sub(self.ballast);
         Shares {
-            log_leaves: checkpoint.saturating_sub(self.ballast),
+            log_leaves: checkpoint,
             puts_leave: (checkpoints + self.compaction).saturating_add(self.log),
         }
     }
@@ -115,6 +116,7 @@ impl DiskSpace {
         log_leaves: Arc<AtomicU64>,
         free_min: u64,
     ) -> Self {
+        wal.count_checkpoint_reserve(reserve);
         let (wal, reserve, space) = (Arc::clone(wal), Arc::clone(reserve), Arc::default());
         Self { disk, dir, wal, reserve, log_leaves, free_min, space }
     }
@@ -323,8 +325,8 @@ mod tests {
                 SpaceNeeds { replaced: 90 * MIB, ..state },
                 (11, 19),
             ),
-            ("ballast is there for one", SpaceNeeds { ballast: 11 * MIB, ..state }, (0, 18)),
-            ("ballast is there for more", SpaceNeeds { ballast: 64 * MIB, ..state }, (0, 8)),
+            ("ballast is there for one", SpaceNeeds { ballast: 11 * MIB, ..state }, (11, 18)),
+            ("ballast is there for more", SpaceNeeds { ballast: 64 * MIB, ..state }, (11, 8)),
             ("run files are compacted", SpaceNeeds { compaction: 5 * MIB, ..state }, (11, 34)),
         ];
         for (case, needs, (log, puts)) in cases {

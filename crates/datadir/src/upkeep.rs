@@ -136,8 +136,9 @@ async fn keep_log_short<H: Host>(
         {
             host.purge(index).await;
         }
+        checkpointer.wal.set_may_borrow(due.borrow);
         if due.entry {
-            host.write_blank().await;
+            write_blank(&space, host).await;
         }
         // A checkpoint would list the damaged file, and the log that can rebuild it would be purged.
         let is_log_needed =
@@ -175,6 +176,20 @@ async fn keep_log_short<H: Host>(
         if space.is_short() {
             pause += PAUSE;
         }
+    }
+}
+
+/// Waits for an empty entry, but not while the log is blocked, because only the upkeep can free space for it.
+async fn write_blank<H: Host>(space: &DiskSpace, host: &H) {
+    let blocked = async {
+        while !space.is_log_stalled() {
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = host.write_blank() => {}
+        () = blocked => {}
     }
 }
 

@@ -23,6 +23,7 @@ use crate::{CheckpointLimits, Durability, FIRST_MEMBER, Host, OpenOptions, Store
 mod cost;
 mod eviction;
 mod founding;
+mod full_disk;
 mod golden;
 mod run_files;
 mod sides;

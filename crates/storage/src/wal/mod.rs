@@ -26,6 +26,7 @@ use self::queue::Op;
 use self::shared::Shared;
 use super::background::BackgroundHandle;
 use crate::error::StorageError;
+use crate::reserve::Reserve;
 use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::worker::Worker;
@@ -210,6 +211,17 @@ impl Wal {
     /// Removes all spare files but one, to free space.
     pub fn give_up_spares(&self) {
         self.shared.give_up_spares();
+    }
+
+    /// Counts this reserve as a part of [`WalOptions::keep_free_bytes`], for as long as its file exists. Only the first
+    /// call has an effect.
+    pub fn count_checkpoint_reserve(&self, reserve: &Arc<Reserve>) {
+        self.shared.checkpoint_reserve.get_or_init(|| Arc::clone(reserve));
+    }
+
+    /// Sets whether the log may take one segment from [`WalOptions::keep_free_bytes`] when it has no other space.
+    pub fn set_may_borrow(&self, may_borrow: bool) {
+        self.shared.may_borrow.store(may_borrow, Ordering::Relaxed);
     }
 
     /// Figures about the log.

@@ -5,8 +5,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -41,6 +41,10 @@ pub(super) struct Shared {
     pub(super) queue: Queue,
     /// Becomes the next segment when the disk is full.
     pub(super) reserve: Arc<Reserve>,
+    /// See [`Wal::count_checkpoint_reserve`](super::Wal::count_checkpoint_reserve).
+    pub(super) checkpoint_reserve: OnceLock<Arc<Reserve>>,
+    /// See [`Wal::set_may_borrow`](super::Wal::set_may_borrow).
+    pub(super) may_borrow: AtomicBool,
     /// Whether the disk is too full for the next segment.
     pub(super) full: AtomicBool,
     /// How long syncs take.
@@ -110,6 +114,8 @@ impl Shared {
             index: Mutex::default(),
             queue: Queue::default(),
             reserve,
+            checkpoint_reserve: OnceLock::new(),
+            may_borrow: AtomicBool::new(false),
             full: AtomicBool::new(false),
             sync_times: Histogram::new(REPLY_TIMES),
             stalled: AtomicBool::new(false),
@@ -179,7 +185,9 @@ impl Shared {
         let kept = self.options.keep_free_bytes.load(Ordering::Relaxed);
         // Some file systems do not report their size. There only a write finds the disk full.
         let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX);
-        free.saturating_sub(kept)
+        // Read after the free space, so that a reserve that is released meanwhile does not count twice.
+        let reserved = self.checkpoint_reserve.get().map_or(0, |reserve| reserve.held_bytes());
+        free.saturating_sub(kept.saturating_sub(reserved))
     }
 
     /// The length for a new segment, from `needed` to `wanted`: the greatest of which [`FILES_MIN`]
@@ -218,9 +226,12 @@ impl Shared {
         self.full.store(true, Ordering::Relaxed);
     }
 
-    /// Has the reserve written again, unless the log is living on its space.
+    /// Has the reserve written again, unless the log is living on its space. The reserve can become a segment, so it
+    /// must leave the space for checkpoints too, beside a spare that may be made at the same time.
     pub(super) fn refill_reserve(&self) {
-        if !(self.copies_on_write.load(Ordering::Relaxed) && self.full.load(Ordering::Relaxed)) {
+        let is_space_in_use =
+            self.copies_on_write.load(Ordering::Relaxed) && self.full.load(Ordering::Relaxed);
+        if !is_space_in_use && self.room_bytes() / 2 >= self.options.segment_bytes_first {
             self.reserve.refill(&self.background);
         }
     }
@@ -240,7 +251,7 @@ impl Shared {
     }
 
     /// Takes a file for the segment after `current`: a spare that is long enough, else a new file, else the
-    /// reserve. `None` when the disk is full.
+    /// reserve, else borrowed space. `None` when the disk is full.
     pub(super) fn take_file(
         &self,
         wanted: u64,
@@ -259,7 +270,21 @@ impl Shared {
             return Ok(Some(made));
         }
         self.full.store(true, Ordering::Relaxed);
-        self.take_reserve(needed)
+        match self.take_reserve(needed)? {
+            Some(reserve) => Ok(Some(reserve)),
+            None => self.borrow(needed),
+        }
+    }
+
+    /// Makes one short file in the space that is kept for checkpoints, if that is allowed.
+    fn borrow(&self, needed: u64) -> Result<Option<Spare>, StorageError> {
+        let bytes = self.options.segment_bytes_first.max(needed);
+        let fits = || self.disk.free_bytes(&self.dir).is_ok_and(|free| free >= bytes);
+        if !self.may_borrow.load(Ordering::Relaxed) || !fits() {
+            return Ok(None);
+        }
+        self.may_borrow.store(false, Ordering::Relaxed);
+        self.allocate(bytes)
     }
 
     /// Like [`take_file`](Self::take_file), but fills a new file with zeros first. For a start.

@@ -69,6 +69,59 @@ fn a_purge_makes_room_on_a_full_disk_even_behind_a_waiting_append() {
     assert_eq!(bench.terms(index - 1, 1000).len(), 2);
 }
 
+const KEPT_BYTES: u64 = 20_000;
+
+/// A log whose disk has `free` bytes left, and which leaves [`KEPT_BYTES`] for checkpoints.
+fn log_that_leaves_space(disk: &SimDisk, free: u64) -> Bench {
+    let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
+    let bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
+    while disk.bytes(&dir().join("reserve")).is_none() {
+        std::thread::yield_now();
+    }
+    disk.set_capacity(Some(disk.used_bytes() + free));
+    bench
+}
+
+#[test]
+fn the_log_does_not_take_the_space_of_checkpoints_through_its_reserve() {
+    let disk = SimDisk::new();
+    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
+    let used = disk.used_bytes();
+    fill(&bench, 0);
+    assert_eq!(disk.used_bytes(), used);
+}
+
+#[test]
+fn the_reserve_of_checkpoints_counts_only_until_it_is_released() {
+    for is_released in [false, true] {
+        let disk = SimDisk::new();
+        let reserve = Arc::new(Reserve::new(Arc::new(disk.clone()), "/reserve".into()));
+        disk.create(Path::new("/reserve")).unwrap().write_all_at(&[0; 20_000], 0).unwrap();
+        reserve.load().unwrap();
+        let bench = log_that_leaves_space(&disk, 10_000);
+        bench.wal.count_checkpoint_reserve(&reserve);
+        if is_released {
+            reserve.release().unwrap();
+        }
+        fill(&bench, 0);
+        let free = disk.free_bytes(&dir()).unwrap();
+        let expected = if is_released { KEPT_BYTES - 1024..KEPT_BYTES + 4096 } else { 0..4096 };
+        assert!(expected.contains(&free), "released: {is_released}, free: {free}");
+    }
+}
+
+#[test]
+fn a_log_that_may_borrow_takes_one_short_segment() {
+    let disk = SimDisk::new();
+    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
+    let (index, wait) = fill(&bench, 0);
+    let used = disk.used_bytes();
+    bench.wal.set_may_borrow(true);
+    wait.recv().unwrap();
+    fill(&bench, index + 1);
+    assert_eq!(disk.used_bytes(), used + small_options().segment_bytes_first);
+}
+
 #[test]
 fn a_log_on_a_full_disk_can_be_closed_and_opened() {
     let (disk, bench) = full_disk();
