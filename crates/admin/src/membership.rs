@@ -15,7 +15,7 @@ pub fn obstacle_to_removal(status: &ClusterStatus, member: u64) -> Option<String
              join again. Remove {address} from `peers` on all hosts instead, or pass --force"
         ));
     }
-    let down = voters().find(|it| matches!(it.contact, Contact::Silent | Contact::Dead))?;
+    let down = voters().find(|it| is_down(it))?;
     Some(format!(
         "member {member} is running, but member {0} at {1} is down, so the quorum would be at risk. Name member {0} \
          instead, or pass --force",
@@ -44,6 +44,52 @@ pub fn obstacle_to_join(
     obstacle_to_removal(status, member).filter(|_| !is_forced)
 }
 
+/// Whether `status` is a reason to withdraw a refusal. A running member that is silent for a moment looks like a stopped
+/// one, and if another is down, the cluster has no quorum for that moment.
+pub fn can_lift_refusal(status: &ClusterStatus) -> bool {
+    let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
+    status.leader.is_some() && 2 * voters().filter(|it| is_down(it)).count() < voters().count()
+}
+
+fn is_down(member: &MemberStatus) -> bool {
+    matches!(member.contact, Contact::Silent | Contact::Dead)
+}
+
 fn is_up(member: &MemberStatus) -> bool {
     matches!(member.contact, Contact::Here | Contact::Heard)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_status_with_a_leader_and_a_quorum_lifts_a_refusal() {
+        use Contact::{Dead, Heard, Here, Silent};
+        let member = |(contact, role), id| MemberStatus {
+            id,
+            address: format!("host{id}:11301"),
+            client_address: None,
+            role,
+            contact,
+            matched: None,
+            lag_entries: None,
+            is_in_step: None,
+            version: None,
+            problem: None,
+        };
+        let voter = |contact| (contact, Role::Follower);
+        let cases = [
+            (Some(1), vec![voter(Here), voter(Heard), voter(Dead)], true),
+            (None, vec![voter(Here), voter(Heard), voter(Dead)], false),
+            (Some(1), vec![voter(Here), voter(Silent), voter(Dead)], false),
+            (Some(1), vec![voter(Here), voter(Silent)], false),
+            (Some(1), vec![voter(Here), (Dead, Role::Learner)], true),
+        ];
+        for (leader, members, expected) in cases {
+            let members = members.into_iter().zip(1..).map(|(it, id)| member(it, id)).collect();
+            let status = ClusterStatus { leader, members, ..ClusterStatus::default() };
+            assert_eq!(can_lift_refusal(&status), expected, "{status:?}");
+        }
+    }
 }

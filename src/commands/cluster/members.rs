@@ -6,7 +6,7 @@ use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use crate::commands::exit::say_now;
 use crate::commands::values::read_member;
-use beanpole_admin::membership::obstacle_to_removal;
+use beanpole_admin::membership::{can_lift_refusal, obstacle_to_removal};
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, Contact, Reply, Request, Role, Setup,
@@ -126,7 +126,8 @@ async fn check(
         };
         match obstacle_to_removal(&status, member).filter(|_| !is_forced) {
             Some(obstacle) => why = obstacle,
-            None => return Ok(Ok(status)),
+            None if why.is_empty() || can_lift_refusal(&status) => return Ok(Ok(status)),
+            None => {}
         }
         tokio::time::sleep(RECHECK_PAUSE).await;
     }

@@ -17,8 +17,9 @@ use crate::layout::Layout;
 use crate::retries::Patience;
 use crate::token::JoinToken;
 use crate::trust::Lineage;
+use beanpole_admin::membership::can_lift_refusal;
 use beanpole_peers::Fate;
-use beanpole_protocol::admin::{Reply, SealedKeys};
+use beanpole_protocol::admin::{ClusterStatus, Reply, SealedKeys};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_tls::KeyFiles;
 
@@ -145,16 +146,19 @@ impl HostLock {
             })?,
         };
         let offered = Offered { cluster: Some(cluster.lineage().await), ..offer(is_forced) };
-        let attempt = || async {
-            plan(&intent, state, &Offered { status: cluster.members().await, ..offered.clone() })
-        };
-        let if_members = |it: &Result<Decision, Refusal>| {
-            matches!(it, Err(Refusal::Members(_))).then(String::new)
-        };
-        let decision = Patience::DETECTION
-            .retry(if_members, attempt)
-            .await
-            .map_err(|it| it.explain(layout))?;
+        let judge = |status| plan(&intent, state, &Offered { status, ..offered.clone() });
+        let mut decision = judge(cluster.members().await);
+        if matches!(decision, Err(Refusal::Members(_))) {
+            let recheck = || async { cluster.members().await.filter(can_lift_refusal) };
+            let if_refused = |status: &Option<ClusterStatus>| {
+                let is_refused = |it| matches!(judge(Some(it)), Err(Refusal::Members(_)));
+                status.clone().is_none_or(is_refused).then(String::new)
+            };
+            if let Some(status) = Patience::DETECTION.retry(if_refused, recheck).await {
+                decision = judge(Some(status));
+            }
+        }
+        let decision = decision.map_err(|it| it.explain(layout))?;
         Ok((decision, Material { invitation: Some((token, cluster)), ..Material::default() }))
     }
 

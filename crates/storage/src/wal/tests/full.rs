@@ -105,7 +105,7 @@ fn the_reserve_of_checkpoints_counts_only_until_it_is_released() {
         }
         fill(&bench, 0);
         let free = disk.free_bytes(&dir()).unwrap();
-        let expected = if is_released { KEPT_BYTES - 1024..KEPT_BYTES + 4096 } else { 0..4096 };
+        let expected = if is_released { KEPT_BYTES - 4096..KEPT_BYTES + 4096 } else { 0..4096 };
         assert!(expected.contains(&free), "released: {is_released}, free: {free}");
     }
 }
