@@ -44,11 +44,15 @@ pub fn obstacle_to_join(
     obstacle_to_removal(status, member).filter(|_| !is_forced)
 }
 
-/// Whether `status` is a reason to withdraw a refusal. A running member that is silent for a moment looks like a stopped
-/// one, and if another is down, the cluster has no quorum for that moment.
-pub fn can_lift_refusal(status: &ClusterStatus) -> bool {
+/// Whether `status` shows for certain if it is a mistake to remove `member`. Only a leader knows who is running, and a member
+/// that is silent for a moment looks like a stopped one. A command should read the status again, and prefer one that does.
+pub fn is_conclusive(status: &ClusterStatus, member: Option<u64>) -> bool {
     let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
-    status.leader.is_some() && 2 * voters().filter(|it| is_down(it)).count() < voters().count()
+    let is_silent = voters().any(|it| Some(it.id) == member && it.contact == Contact::Silent);
+    let is_another_down = voters().any(|it| Some(it.id) != member && is_down(it));
+    let is_leaders_view =
+        status.leader.is_some() && voters().all(|it| it.contact != Contact::Unknown);
+    is_leaders_view && !(is_silent && is_another_down)
 }
 
 fn is_down(member: &MemberStatus) -> bool {
@@ -64,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_status_with_a_leader_and_a_quorum_lifts_a_refusal() {
-        use Contact::{Dead, Heard, Here, Silent};
+    fn a_status_is_inconclusive_without_a_leader_or_if_the_member_may_be_back_soon() {
+        use Contact::{Dead, Heard, Here, Silent, Unknown};
         let member = |(contact, role), id| MemberStatus {
             id,
             address: format!("host{id}:11301"),
@@ -83,13 +87,15 @@ mod tests {
             (Some(1), vec![voter(Here), voter(Heard), voter(Dead)], true),
             (None, vec![voter(Here), voter(Heard), voter(Dead)], false),
             (Some(1), vec![voter(Here), voter(Silent), voter(Dead)], false),
-            (Some(1), vec![voter(Here), voter(Silent)], false),
-            (Some(1), vec![voter(Here), (Dead, Role::Learner)], true),
+            (Some(2), vec![voter(Here), voter(Heard), voter(Unknown)], false),
+            (Some(1), vec![voter(Here), voter(Dead), voter(Dead)], true),
+            (Some(1), vec![voter(Here), voter(Silent), voter(Heard)], true),
+            (Some(1), vec![voter(Here), voter(Silent), (Dead, Role::Learner)], true),
         ];
         for (leader, members, expected) in cases {
             let members = members.into_iter().zip(1..).map(|(it, id)| member(it, id)).collect();
             let status = ClusterStatus { leader, members, ..ClusterStatus::default() };
-            assert_eq!(can_lift_refusal(&status), expected, "{status:?}");
+            assert_eq!(is_conclusive(&status, Some(2)), expected, "{status:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use crate::commands::exit::say_now;
 use crate::commands::values::read_member;
-use beanpole_admin::membership::{can_lift_refusal, obstacle_to_removal};
+use beanpole_admin::membership::{is_conclusive, obstacle_to_removal};
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, Contact, Reply, Request, Role, Setup,
@@ -118,20 +118,24 @@ async fn check(
     member: u64,
     is_forced: bool,
 ) -> Result<Result<ClusterStatus, Reply>, CommandError> {
-    let mut why = String::new();
+    let (mut verdict, mut is_certain) = (Ok(ClusterStatus::default()), false);
     for _ in 0..RECHECKS_MAX {
         // The change itself gets the same refusal.
-        let Reply::Status(status) = exchange.ask(Request::Status).await? else {
-            return Ok(Ok(ClusterStatus::default()));
-        };
-        match obstacle_to_removal(&status, member).filter(|_| !is_forced) {
-            Some(obstacle) => why = obstacle,
-            None if why.is_empty() || can_lift_refusal(&status) => return Ok(Ok(status)),
-            None => {}
+        let Reply::Status(status) = exchange.ask(Request::Status).await? else { break };
+        if is_forced {
+            return Ok(Ok(status));
+        }
+        let is_better = is_conclusive(&status, Some(member));
+        if is_better || !is_certain {
+            is_certain = is_better;
+            verdict = obstacle_to_removal(&status, member).map_or(Ok(status), Err);
+        }
+        if is_certain && verdict.is_ok() {
+            break;
         }
         tokio::time::sleep(RECHECK_PAUSE).await;
     }
-    Ok(Err(Reply::refused(why)))
+    Ok(verdict.map_err(Reply::refused))
 }
 
 async fn has_ca_key(exchange: &Exchange<'_>) -> Result<bool, CommandError> {

@@ -17,7 +17,7 @@ use crate::layout::Layout;
 use crate::retries::Patience;
 use crate::token::JoinToken;
 use crate::trust::Lineage;
-use beanpole_admin::membership::can_lift_refusal;
+use beanpole_admin::membership::is_conclusive;
 use beanpole_peers::Fate;
 use beanpole_protocol::admin::{ClusterStatus, Reply, SealedKeys};
 use beanpole_system::clock::{Clock, SystemClock};
@@ -147,18 +147,17 @@ impl HostLock {
         };
         let offered = Offered { cluster: Some(cluster.lineage().await), ..offer(is_forced) };
         let judge = |status| plan(&intent, state, &Offered { status, ..offered.clone() });
-        let mut decision = judge(cluster.members().await);
-        if matches!(decision, Err(Refusal::Members(_))) {
-            let recheck = || async { cluster.members().await.filter(can_lift_refusal) };
-            let if_refused = |status: &Option<ClusterStatus>| {
-                let is_refused = |it| matches!(judge(Some(it)), Err(Refusal::Members(_)));
-                status.clone().is_none_or(is_refused).then(String::new)
-            };
-            if let Some(status) = Patience::DETECTION.retry(if_refused, recheck).await {
-                decision = judge(Some(status));
-            }
-        }
-        let decision = decision.map_err(|it| it.explain(layout))?;
+        let is_certain = |it: &ClusterStatus| is_conclusive(it, replaced);
+        let mut certain = None;
+        let if_unsettled = |status: &Option<ClusterStatus>| {
+            certain = status.clone().filter(is_certain).or(certain.take());
+            let is_in_doubt = certain.is_none() && replaced.is_some() && !is_forced;
+            let is_refused = matches!(judge(certain.clone()), Err(Refusal::Members(_)));
+            (is_in_doubt || is_refused).then(String::new)
+        };
+        let last = Patience::DETECTION.retry(if_unsettled, || cluster.members()).await;
+        let status = last.clone().filter(is_certain).or(certain).or(last);
+        let decision = judge(status).map_err(|it| it.explain(layout))?;
         Ok((decision, Material { invitation: Some((token, cluster)), ..Material::default() }))
     }
 
