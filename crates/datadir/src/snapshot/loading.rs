@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::messages::Offer;
-use super::refusal::{ROOM_LEFT_BYTES, Refusal};
+use super::refusal::{Refusal, make_room};
 use crate::cold::{ColdRuns, ReplacementRuns};
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
@@ -84,12 +84,12 @@ pub(super) fn list(
             missing.push(id);
         }
     }
-    // If the file system does not tell its free space, a full disk shows by a failed write.
-    let free = exchange.free_bytes().unwrap_or(u64::MAX);
-    if needed.saturating_add(ROOM_LEFT_BYTES) > free && needed > 0 {
+    if needed > 0
+        && let Err(refusal) = make_room(&context.checkpoints, needed)
+    {
         // The checkpoint is kept: else it would be sent again with each attempt.
         exchange.keep_only(&BTreeSet::new())?;
-        return Err(Refusal::NoRoom { needed, free });
+        return Err(refusal);
     }
     missing.reverse();
     Ok(Box::new(ReceivedCheckpoint { incoming, exchange, held, missing, arrived }))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::loading::ReceiverContext;
 use super::messages::{self, Answer, Chunk, Offer, Request};
-use super::refusal::{ROOM_LEFT_BYTES, Refusal};
+use super::refusal::{Refusal, make_room};
 use super::transfer::{Remaining, Transfer};
 use crate::codec::{self, SnapshotMeta, Vote};
 use crate::cold::Evictor;
@@ -138,11 +138,9 @@ impl Receiver {
         let begun = task::blocking(move || {
             let incoming = checkpoints.incoming(id)?;
             let needed = id.file_bytes - incoming.length();
-            // If the file system does not tell its free space, a full disk shows by a failed write.
-            let free = checkpoints.free_bytes().unwrap_or(u64::MAX);
-            if needed.saturating_add(ROOM_LEFT_BYTES) > free {
+            if let Err(refusal) = make_room(&checkpoints, needed) {
                 incoming.discard();
-                return Err(Refusal::NoRoom { needed, free });
+                return Err(refusal);
             }
             Ok(incoming)
         });

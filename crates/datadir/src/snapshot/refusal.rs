@@ -3,11 +3,20 @@
 use super::messages::MessageError;
 use crate::codec::DecodeError;
 use crate::error::OpenError;
+use beanpole_storage::checkpoint::Checkpoints;
 use beanpole_storage::error::StorageError;
 use beanpole_storage::wal::EntryId;
 
 /// The space on the disk that a transfer leaves free, bytes.
-pub(super) const ROOM_LEFT_BYTES: u64 = 16 << 20;
+const ROOM_LEFT_BYTES: u64 = 16 << 20;
+
+/// Makes room for `needed` more bytes of a snapshot, or refuses it. A snapshot is this member's next checkpoint, so it may
+/// use the reserve for that. Blocks.
+pub(super) fn make_room(checkpoints: &Checkpoints, needed: u64) -> Result<(), Refusal> {
+    let bytes = needed.saturating_add(ROOM_LEFT_BYTES);
+    let free = checkpoints.make_room(bytes);
+    if free >= bytes { Ok(()) } else { Err(Refusal::NoRoom { needed, free }) }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {

@@ -385,11 +385,24 @@ async fn append(side: &Side, term: u64, indexes: std::ops::Range<u64>) {
 }
 
 #[tokio::test]
+async fn a_snapshot_may_use_the_reserve_for_checkpoints() {
+    let Pair { before, after } = pair(6000).await;
+    let from = Side::open(&after);
+    let reserve = data().join("reserve");
+    drop(before.remove(&reserve));
+    before.create(&reserve).unwrap().write_all_at(&vec![0; 20 << 20], 0).unwrap();
+    let to = Side::open(&before);
+    before.set_capacity(Some(before.used_bytes() + (8 << 20)));
+    to.link().transfer(&from.source()).await.unwrap();
+    assert_eq!(to.digest(), from.digest());
+}
+
+#[tokio::test]
 async fn a_full_disk_refuses_the_snapshot_and_keeps_nothing_of_it() {
     let Pair { before, after } = pair(6000).await;
     let from = Side::open(&after);
     let to = Side::open(&before);
-    before.set_capacity(Some(before.used_bytes() + (16 << 20)));
+    before.set_capacity(Some(before.used_bytes() + (15 << 20)));
     let refused = to.link().transfer(&from.source()).await.unwrap_err().to_string();
     assert!(refused.contains("bytes are free"), "{refused}");
     assert!(to.store.state.snapshot_shortage().is_some_and(|it| refused.contains(&it)));

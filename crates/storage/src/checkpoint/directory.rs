@@ -139,6 +139,18 @@ impl Checkpoints {
         Ok(())
     }
 
+    /// Releases the reserve if `bytes` are free only without it. Returns the space that is free then.
+    pub fn make_room(&self, bytes: u64) -> u64 {
+        // If the file system does not tell its free space, a full disk shows by a failed write.
+        let free = self.free_bytes().unwrap_or(u64::MAX);
+        match &self.reserve {
+            Some(reserve) if free < bytes && free + reserve.held_bytes() >= bytes => {
+                free + reserve.release().unwrap_or(0)
+            }
+            _ => free,
+        }
+    }
+
     /// Appends a piece to a draft. Releases the reserve if the disk is full.
     pub(super) fn append(&self, draft: &mut DraftFile, piece: &[u8]) -> Result<(), StorageError> {
         let release = |reserve: &Arc<Reserve>| reserve.release().is_ok_and(|bytes| bytes > 0);
