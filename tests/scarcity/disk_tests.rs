@@ -160,7 +160,7 @@ fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
 fn write_log(server: &Server, client: &mut Client, rounds: usize) {
     let uses = Vec::from_iter((0..200).map(|tube| format!("use {tube:0>190}\r\n")));
     for _ in 0..rounds {
-        client.send(uses.concat().as_bytes()).unwrap();
+        client.send(uses.concat().as_bytes()).expect("it takes commands");
         uses.iter().for_each(|_| assert!(client.reply(PATIENCE).is_some(), "{}", server.log()));
     }
 }
@@ -178,6 +178,26 @@ fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
         expect_jobs(&mut client, &jobs);
         server.restart();
         expect_jobs(&mut server.connect(), &jobs);
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
+    with_small_disk(CHURN_DISK_BYTES, "the full disk", |disk| {
+        let options = ServerOptions { data: Some(disk.data()), ..Default::default() };
+        let mut server = Server::start(Target::Beanpole, options);
+        let mut client = server.connect();
+        let mut jobs = BTreeSet::new();
+        put_until_taken(&mut client, &mut jobs, 200);
+        let reserve = disk.data().join("reserve");
+        let covers_the_jobs = || reserve.metadata().is_ok_and(|it| it.len() > 2_000_000);
+        wait_until("the reserve grows", PATIENCE, covers_the_jobs);
+        disk.fill();
+        // This first one frees nothing, because the log still has only one segment.
+        wait_for_log(|| server.log(), "checkpoint index=");
+        write_log(&server, &mut client, 500);
+        expect_jobs(&mut client, &jobs);
     });
 }
 

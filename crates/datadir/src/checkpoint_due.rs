@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_checkpoint_is_due_when_the_log_is_long_or_fills_the_disk() {
-        let (purge, entry, borrow, checkpoint) = (true, true, true, true);
+        let (purge, entry, checkpoint) = (true, true, true);
         let nothing = Due::default();
         let calm = Usage {
             log_bytes: 300 * MIB,
@@ -159,26 +159,6 @@ mod tests {
             ("puts are refused, and nothing is new", idle, Due { entry, ..nothing }),
             ("the log has no room", Usage { is_stalled: true, ..idle }, Due { purge, ..nothing }),
             (
-                "the log has no room, and nothing is left to purge",
-                Usage { is_stalled: true, log_bytes: 0, ..idle },
-                Due { borrow, ..nothing },
-            ),
-            (
-                "a checkpoint has failed, and a purge may make room for it",
-                Usage { is_stalled: true, has_failed: true, ..short },
-                Due { purge, checkpoint, ..nothing },
-            ),
-            (
-                "a checkpoint has failed, and nothing is left to purge",
-                Usage { has_failed: true, log_bytes: 100 * MIB, ..short },
-                Due { borrow, checkpoint, ..nothing },
-            ),
-            (
-                "nothing is left to purge, but a checkpoint may still fit",
-                Usage { is_stalled: true, log_bytes: 100 * MIB, ..short },
-                Due { purge, checkpoint, ..nothing },
-            ),
-            (
                 "the log has no room before the first checkpoint",
                 Usage { is_stalled: true, newest_bytes: None, ..short },
                 Due { checkpoint, ..nothing },
@@ -186,6 +166,36 @@ mod tests {
         ];
         for (case, usage, due) in cases {
             assert_eq!(usage.due(CheckpointLimits::default()), due, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_log_borrows_only_when_neither_a_purge_nor_a_checkpoint_can_help() {
+        let blocked = Usage {
+            log_bytes: 100 * MIB,
+            new_log_bytes: 100 * MIB,
+            has_new_entry: true,
+            newest_bytes: Some(10 * MIB),
+            is_short: true,
+            is_stalled: true,
+            ..Usage::default()
+        };
+        let failed = Usage { has_failed: true, ..blocked };
+        let idle = Usage { has_new_entry: false, log_bytes: 0, new_log_bytes: 0, ..blocked };
+        let cases = [
+            ("a checkpoint may fit", blocked, false),
+            ("a checkpoint has failed", failed, true),
+            (
+                "it has failed, and the log is not blocked yet",
+                Usage { is_stalled: false, ..failed },
+                true,
+            ),
+            ("a purge may make room for it", Usage { log_bytes: 200 * MIB, ..failed }, false),
+            ("a checkpoint would free nothing", idle, true),
+            ("the log still has room", Usage { is_stalled: false, ..idle }, false),
+        ];
+        for (case, usage, borrow) in cases {
+            assert_eq!(usage.due(CheckpointLimits::default()).borrow, borrow, "{case}");
         }
     }
 }

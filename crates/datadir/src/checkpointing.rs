@@ -17,7 +17,7 @@ use beanpole_storage::error::StorageError;
 use beanpole_storage::reserve::Reserve;
 use beanpole_storage::wal::Wal;
 use beanpole_system::chain::Chain;
-use beanpole_system::clock::Clock;
+use beanpole_system::clock::{Clock, since_boot};
 use beanpole_system::simulated::reached;
 use beanpole_system::{offload, task};
 use tokio::sync::{Notify, oneshot};
@@ -39,6 +39,9 @@ use crate::state::{SharedState, State};
 /// disk, bytes.
 const RESERVE_BYTES_MIN: u64 = 1 << 20;
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
+
+/// The reserve grows when it has been too small for this long. So a burst that workers finish soon causes no write.
+const RESERVE_GROWS_AFTER: Duration = Duration::from_secs(10);
 
 /// Time between two checks whether the run files that a checkpoint lists are durable.
 const RUNS_INTERVAL: Duration = Duration::from_millis(10);
@@ -121,6 +124,8 @@ pub(crate) struct Checkpointer {
     pub taken_over: u64,
     /// The space that a checkpoint may need, when it was last measured, bytes.
     pub state_bytes: u64,
+    /// The boot time since which the reserve is too small for that checkpoint.
+    pub reserve_small_since: Option<Duration>,
 }
 
 impl Checkpointer {
@@ -202,12 +207,13 @@ impl Checkpointer {
         {
             return None;
         }
-        self.kept = vec![newest];
         let checkpoints = self.checkpoints.clone();
         if let Err(error) = offload::blocking(move || checkpoints.remove_before(newest.index)).await
         {
             tracing::warn!("cannot remove an old checkpoint: {}", Chain(&error));
+            return None;
         }
+        self.kept = vec![newest];
         self.forget_removed().await;
         Some(newest.index)
     }
@@ -387,7 +393,30 @@ impl Checkpointer {
     /// Reserves space for a checkpoint of the present state, in case other programs fill the disk.
     pub(crate) async fn ask_for_reserve(&self) {
         let newest_bytes = self.kept.last().map_or(0, |kept| kept.file_bytes);
-        let wanted = newest_bytes.max(self.state_bytes);
+        self.resize_reserve(newest_bytes.max(self.state_bytes)).await;
+    }
+
+    /// Enlarges the reserve if the state has outgrown it, or a checkpoint has used it. The next checkpoint, which would
+    /// do that, may be days away.
+    pub(crate) async fn grow_reserve(&mut self, space: &DiskSpace, reading: SpaceReading) {
+        // A checkpoint is removed only after the next one is written, so two must fit in place of the present ones.
+        let kept_bytes: u64 = self.kept.iter().map(|kept| kept.file_bytes).sum();
+        let needed = self.state_bytes + self.state_bytes.saturating_sub(kept_bytes);
+        if reading.ballast >= needed.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX) {
+            self.reserve_small_since = None;
+            return;
+        }
+        let now = since_boot();
+        let is_due = now >= *self.reserve_small_since.get_or_insert(now) + RESERVE_GROWS_AFTER;
+        // The file is written as a whole, so it gets room for further growth.
+        let wanted = (needed + needed / 4).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
+        if is_due && space.left_bytes() >= wanted {
+            self.reserve_small_since = None;
+            self.resize_reserve(wanted).await;
+        }
+    }
+
+    async fn resize_reserve(&self, wanted: u64) {
         let (reserve, background) = (Arc::clone(&self.reserve), self.background.handle());
         // The reserve is locked while its file changes, and truncating one that is too large waits for the disk.
         offload::blocking(move || {

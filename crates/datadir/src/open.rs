@@ -306,8 +306,9 @@ impl Opening {
         let transfers = Arc::new(Transfers::new(background.handle()));
         let cold_changed = Arc::new(Notify::new());
         let runs = self.run_options(identity.owner, &background, &cold_changed);
-        let log_leaves = Arc::<AtomicU64>::default();
         let found = FoundState::find(&checkpoints, runs.clone())?;
+        // Until the state is measured, the next checkpoint is taken to be as large as the last.
+        let log_leaves = Arc::new(AtomicU64::new(found.chosen().map_or(0, |it| it.file_bytes)));
         let (wal, recovered, restored) =
             self.recover(&log_leaves, &background, found, &checkpoints, &transfers)?;
         let wal = Arc::new(wal);
@@ -337,6 +338,7 @@ impl Opening {
             kept: chosen.iter().map(KeptCheckpoint::found).collect(),
             taken_over: 0,
             state_bytes: 0,
+            reserve_small_since: None,
         };
         let state = Arc::new(SharedState::new(state, self.memory));
         follow_format(&wal, context.level.load(Ordering::Relaxed));

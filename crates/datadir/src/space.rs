@@ -71,7 +71,7 @@ impl SpaceNeeds {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SpaceReading {
     free: u64,
-    ballast: u64,
+    pub(crate) ballast: u64,
     /// The boot time at which it was taken.
     at: Duration,
 }

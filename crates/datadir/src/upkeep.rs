@@ -127,6 +127,7 @@ async fn keep_log_short<H: Host>(
             reading = space.read().await;
         }
         checkpointer.measure(state, &space, reading);
+        checkpointer.grow_reserve(&space, reading).await;
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
         let due = checkpointer.due(state, &space);

@@ -57,6 +57,10 @@ impl Reserve {
         self.state.lock().wanted_bytes = bytes;
     }
 
+    pub(crate) fn wanted_bytes(&self) -> u64 {
+        self.state.lock().wanted_bytes
+    }
+
     /// The size of the file; 0 if there is none.
     pub fn held_bytes(&self) -> u64 {
         self.state.lock().held_bytes

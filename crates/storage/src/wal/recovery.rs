@@ -41,7 +41,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     shared.reserve.load().context(Part::Log, "look for the disk space reserve in", &shared.dir)?;
     survey.take_spares(shared)?;
     survey.remove_unbegun(shared, chain.last().copied().unwrap_or(0))?;
-    let next_number = survey.next_number;
+    let (next_number, free_before) = (survey.next_number, shared.free_bytes());
     let old = chain.pop();
     let copy = Copy { shared, number: next_number, old: old.and_then(|old| survey.source(old)) };
     copy.keep_torn_tail(&replay);
@@ -52,7 +52,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     let (first, durable_sequence) = (chain[0], replay.sequence - 1);
     let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
     retry_with_more_space(shared, || hard.write(state))?;
-    survey.recycle_others(shared, &chain)?;
+    survey.recycle_others(shared, &chain, free_before)?;
     shared.reserve.set_wanted(segment.bytes);
     shared.refill_reserve();
     if let Some(vote) = replay.vote.clone().filter(|_| !replay.is_vote_repeated) {

@@ -31,6 +31,10 @@ pub(super) const ROOM_RETRY_EVERY: Duration = Duration::from_millis(100);
 /// only as a whole, so a few long ones would fill the disk.
 const FILES_MIN: u64 = 4;
 
+/// A borrowed segment has the first of these parts of the usual least length that fits. Even a very short one lets the
+/// log leave its last segment, which can then be recycled.
+const BORROWED_PARTS: [u64; 3] = [1, 4, 16];
+
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
@@ -180,14 +184,25 @@ impl Shared {
         bytes == max || doubles.take_while(|double| *double < max).any(|double| double == bytes)
     }
 
+    pub(super) fn free_bytes(&self) -> u64 {
+        // Some file systems do not report their size. There only a write finds the disk full.
+        self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX)
+    }
+
     /// The free space for the log, without the part that is kept for checkpoints.
     fn room_bytes(&self) -> u64 {
         let kept = self.options.keep_free_bytes.load(Ordering::Relaxed);
-        // Some file systems do not report their size. There only a write finds the disk full.
-        let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX);
+        let free = self.free_bytes();
         // Read after the free space, so that a reserve that is released meanwhile does not count twice.
         let reserved = self.checkpoint_reserve.get().map_or(0, |reserve| reserve.held_bytes());
         free.saturating_sub(kept.saturating_sub(reserved))
+    }
+
+    /// Whether the log has used up so much free space since `free_before` was measured that it should return a file of
+    /// `bytes`. Files that it had before stay, because another program might take their space.
+    pub(super) fn has_grown_too_much(&self, free_before: u64, bytes: u64) -> bool {
+        free_before.saturating_sub(self.free_bytes()) >= bytes / 2
+            && self.room_bytes() / FILES_MIN < bytes
     }
 
     /// The length for a new segment, from `needed` to `wanted`: the greatest of which [`FILES_MIN`]
@@ -231,7 +246,7 @@ impl Shared {
     pub(super) fn refill_reserve(&self) {
         let is_space_in_use =
             self.copies_on_write.load(Ordering::Relaxed) && self.full.load(Ordering::Relaxed);
-        if !is_space_in_use && self.room_bytes() / 2 >= self.options.segment_bytes_first {
+        if !is_space_in_use && self.room_bytes() / 2 >= self.reserve.wanted_bytes() {
             self.reserve.refill(&self.background);
         }
     }
@@ -278,11 +293,18 @@ impl Shared {
 
     /// Makes one short file in the space that is kept for checkpoints, if that is allowed.
     fn borrow(&self, needed: u64) -> Result<Option<Spare>, StorageError> {
-        let bytes = self.options.segment_bytes_first.max(needed);
-        let fits = || self.disk.free_bytes(&self.dir).is_ok_and(|free| free >= bytes);
-        if !self.may_borrow.load(Ordering::Relaxed) || !fits() {
+        if !self.may_borrow.load(Ordering::Relaxed) {
             return Ok(None);
         }
+        let first = self.options.segment_bytes_first;
+        let fitting = || {
+            let free = self.free_bytes();
+            let lengths = BORROWED_PARTS.map(|part| (first / part).max(needed));
+            lengths.into_iter().find(|bytes| *bytes <= free)
+        };
+        let without_reserve =
+            || self.checkpoint_reserve.get()?.release().ok().and_then(|_| fitting());
+        let Some(bytes) = fitting().or_else(without_reserve) else { return Ok(None) };
         self.may_borrow.store(false, Ordering::Relaxed);
         self.allocate(bytes)
     }

@@ -148,12 +148,18 @@ impl Survey {
 
     /// Recycles or removes the files with the name of a segment that do not belong to the log. The
     /// file `hard` must not name them.
-    pub(super) fn recycle_others(self, shared: &Shared, chain: &[u64]) -> Result<(), StorageError> {
+    pub(super) fn recycle_others(
+        self,
+        shared: &Shared,
+        chain: &[u64],
+        free_before: u64,
+    ) -> Result<(), StorageError> {
         for (number, found) in self.named {
             if chain.contains(&number) {
                 continue;
             }
-            if !found.head.is_some_and(|head| head.is_filled) {
+            let is_filled = found.head.is_some_and(|head| head.is_filled);
+            if !is_filled || shared.has_grown_too_much(free_before, found.file_bytes) {
                 shared.remove_later(found.path)?;
                 continue;
             }

@@ -82,6 +82,15 @@ fn log_that_leaves_space(disk: &SimDisk, free: u64) -> Bench {
     bench
 }
 
+/// A reserve of [`KEPT_BYTES`].
+fn checkpoint_reserve(disk: &SimDisk) -> Arc<Reserve> {
+    let path = Path::new("/reserve");
+    disk.create(path).unwrap().write_all_at(&[0; KEPT_BYTES as usize], 0).unwrap();
+    let reserve = Arc::new(Reserve::new(Arc::new(disk.clone()), path.into()));
+    reserve.load().unwrap();
+    reserve
+}
+
 #[test]
 fn the_log_does_not_take_the_space_of_checkpoints_through_its_reserve() {
     let disk = SimDisk::new();
@@ -95,9 +104,7 @@ fn the_log_does_not_take_the_space_of_checkpoints_through_its_reserve() {
 fn the_reserve_of_checkpoints_counts_only_until_it_is_released() {
     for is_released in [false, true] {
         let disk = SimDisk::new();
-        let reserve = Arc::new(Reserve::new(Arc::new(disk.clone()), "/reserve".into()));
-        disk.create(Path::new("/reserve")).unwrap().write_all_at(&[0; 20_000], 0).unwrap();
-        reserve.load().unwrap();
+        let reserve = checkpoint_reserve(&disk);
         let bench = log_that_leaves_space(&disk, 10_000);
         bench.wal.count_checkpoint_reserve(&reserve);
         if is_released {
@@ -120,6 +127,36 @@ fn a_log_that_may_borrow_takes_one_short_segment() {
     wait.recv().unwrap();
     fill(&bench, index + 1);
     assert_eq!(disk.used_bytes(), used + small_options().segment_bytes_first);
+}
+
+#[test]
+fn a_log_borrows_a_shorter_segment_or_the_reserve_if_nothing_else_fits() {
+    for (free, is_reserve_kept) in [(600, true), (0, false)] {
+        let disk = SimDisk::new();
+        let reserve = checkpoint_reserve(&disk);
+        let bench = log_that_leaves_space(&disk, free);
+        bench.wal.count_checkpoint_reserve(&reserve);
+        let (_, wait) = fill(&bench, 0);
+        bench.wal.set_may_borrow(true);
+        wait.recv().unwrap();
+        assert_eq!(reserve.held_bytes() > 0, is_reserve_kept);
+    }
+}
+
+#[test]
+fn a_start_on_a_nearly_full_disk_returns_the_space_of_its_copy() {
+    let disk = SimDisk::new();
+    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
+    bench.append(1, 0..2, 100);
+    drop(bench);
+    let used = disk.used_bytes();
+    let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
+    let _bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
+    let is_returned = (0..3000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        disk.used_bytes() <= used
+    });
+    assert!(is_returned, "{} bytes instead of {used}", disk.used_bytes());
 }
 
 #[test]
