@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use super::disk::{SmallDisk, with_small_btrfs, with_small_disk};
 use crate::support::{
     Client, Machine, PATIENCE, Server, ServerOptions, Target, now, wait_for_log, wait_until,
@@ -155,6 +157,17 @@ fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
     });
 }
 
+/// Fills the disk once the reserve for checkpoints has grown beyond its minimum. The server is paused meanwhile, or the
+/// filler would also take the space that the server frees when it notices the full disk.
+fn fill_once(server: &Server, disk: &SmallDisk) {
+    let reserve = disk.data().join("reserve");
+    let has_grown = || reserve.metadata().is_ok_and(|it| it.len() > 2_000_000);
+    wait_until("the reserve grows", PATIENCE, has_grown);
+    server.signal(Signal::STOP).expect("it runs");
+    disk.fill();
+    server.signal(Signal::CONT).expect("it runs");
+}
+
 /// Writes about 40 kB of log per round, and changes no job. Long names do that as quickly as hours of workers that only
 /// release their jobs.
 fn write_log(server: &Server, client: &mut Client, rounds: usize) {
@@ -172,7 +185,7 @@ fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
         let mut server = start(disk);
         let mut client = server.connect();
         let jobs = outgrow_the_reserve(&mut client, disk);
-        disk.fill();
+        fill_once(&server, disk);
         write_log(&server, &mut client, 500);
         expect_the_rest_works(&mut client, 1);
         expect_jobs(&mut client, &jobs);
@@ -190,10 +203,7 @@ fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
         let mut client = server.connect();
         let mut jobs = BTreeSet::new();
         put_until_taken(&mut client, &mut jobs, 200);
-        let reserve = disk.data().join("reserve");
-        let covers_the_jobs = || reserve.metadata().is_ok_and(|it| it.len() > 2_000_000);
-        wait_until("the reserve grows", PATIENCE, covers_the_jobs);
-        disk.fill();
+        fill_once(&server, disk);
         // This first one frees nothing, because the log still has only one segment.
         wait_for_log(|| server.log(), "checkpoint index=");
         write_log(&server, &mut client, 500);
@@ -226,7 +236,7 @@ fn workers_get_the_space_of_a_checkpoint_that_does_not_fit() {
         put_until_taken(&mut client, &mut jobs, 400);
         Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
         put_until_taken(&mut client, &mut jobs, 600);
-        disk.fill();
+        fill_once(&server, disk);
         // This is more than the log's own files hold, and less than the disk has once the old log is removed.
         write_log(&server, &mut client, 130);
         let finished = jobs.split_off(&100);
