@@ -1,5 +1,6 @@
 //! Tests of the log on a full disk, where it waits and does not fail.
 
+use super::overlap::until;
 use super::stepper::{Change, Stepper, check, recover_all, remove_spares, script};
 use super::*;
 use crate::error::{Fault, StorageError};
@@ -75,9 +76,7 @@ const KEPT_BYTES: u64 = 20_000;
 fn log_that_leaves_space(disk: &SimDisk, free: u64) -> Bench {
     let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
     let bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
-    while disk.bytes(&dir().join("reserve")).is_none() {
-        std::thread::yield_now();
-    }
+    until(|| disk.bytes(&dir().join("reserve")).is_some());
     disk.set_capacity(Some(disk.used_bytes() + free));
     bench
 }
@@ -152,11 +151,7 @@ fn a_start_on_a_nearly_full_disk_returns_the_space_of_its_copy() {
     let used = disk.used_bytes();
     let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
     let _bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
-    let is_returned = (0..3000).any(|_| {
-        std::thread::sleep(Duration::from_millis(10));
-        disk.used_bytes() <= used
-    });
-    assert!(is_returned, "{} bytes instead of {used}", disk.used_bytes());
+    until(|| disk.used_bytes() <= used);
 }
 
 #[test]

@@ -110,7 +110,7 @@ impl Slow {
     }
 }
 
-fn until(is_done: impl Fn() -> bool) {
+pub(super) fn until(is_done: impl Fn() -> bool) {
     let now = test_now();
     let deadline = now() + Duration::from_secs(30);
     while !is_done() {
