@@ -4,7 +4,7 @@
 //! cargo bench -p beanpole-benches --bench NAME -- --help
 //! ```
 //!
-//! Servers run as processes, started by [`beanpole_chaos::testbed`]. No code of the server is linked, so
+//! Servers run as processes, started by [`beanpole_testbed`]. No code of the server is linked, so
 //! that a bug there cannot hide itself. The unit tests check that the benchmarks notice a faulty server.
 //! They need no server.
 

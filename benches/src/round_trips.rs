@@ -10,10 +10,8 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::{
-    program::released,
-    testbed::{Client, can_worsen},
-};
+use beanpole_chaos::program::released;
+use beanpole_testbed::{Client, can_worsen};
 use clap::Parser;
 use tempfile::TempDir;
 

@@ -148,8 +148,8 @@ mod tests {
     use std::sync::mpsc::sync_channel;
 
     use super::{Verdict, check};
-    use crate::clock::Moment;
     use crate::history::{self, Body, Command, Head, Line, Outcome, Record, Reply};
+    use beanpole_testbed::clock::Moment;
 
     fn record(at: u64, command: Command, reply: Reply) -> Line {
         Line::Record(Record {

@@ -13,7 +13,7 @@ use crate::lifecycle::{self, Lifecycle, Step};
 use crate::namespaces::leave_host_network;
 use crate::program::{Build, program, released};
 use crate::runs::{self, Live, Mix, Scenario, Setup, Stock, Via};
-use crate::testbed::{Random, can_have_production, owner};
+use beanpole_testbed::{Random, can_have_production, owner};
 
 /// The default length of each kind of run, seconds.
 const LIVE_SECONDS: u64 = 120;

@@ -1,6 +1,6 @@
 //! Tests real members under faults, and checks that nothing was lost.
 //!
-//! `testbed` starts members, with networks, disks and memory limits of their own. `faults` break them.
+//! `beanpole_testbed` starts members, with networks, disks and memory limits of their own. `faults` break them.
 //! `workload` has clients that only speak the protocol, and `history` records what they sent and received.
 //! `operations` adds an operator, and a client with narrow permissions.
 //! `invariants` check the history against the promises Q1 to Q21, and `report` shows the result, or
@@ -10,7 +10,6 @@
 //! server, so that a mistake there cannot hide itself.
 
 pub mod check;
-pub mod clock;
 pub mod command_line;
 pub mod faults;
 pub mod history;
@@ -23,5 +22,4 @@ pub mod progress;
 pub mod report;
 pub mod runs;
 pub mod summary;
-pub mod testbed;
 pub mod workload;

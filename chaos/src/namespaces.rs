@@ -12,7 +12,7 @@ use std::process::{self, Command, ExitCode, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::testbed::{MemoryGroup, enter_network, owner, run};
+use beanpole_testbed::{MemoryGroup, enter_network, owner, run};
 
 /// The beginning of the name of each such folder.
 const FOLDER_PREFIX: &str = "beanpole-chaos-";
@@ -138,7 +138,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::clock::now;
+    use beanpole_testbed::clock::now;
 
     #[test]
     fn processes_in_the_namespaces_end_with_the_first_and_leave_no_mount() {

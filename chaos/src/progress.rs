@@ -6,9 +6,9 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use crate::clock::Moment;
 use crate::history::PhaseName;
 use crate::workload::Progress;
+use beanpole_testbed::clock::Moment;
 
 /// The width of a terminal that does not report it.
 const COLUMNS_DEFAULT: usize = 100;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::clock::Moment;
 use crate::history::{Command, History, Outcome, Record, Reply};
 use crate::invariants;
+use beanpole_testbed::clock::Moment;
 
 /// The most problems that are described. All are counted.
 const DESCRIBED_MAX: usize = 10;

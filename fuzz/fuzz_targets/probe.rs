@@ -4,4 +4,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| beanpole_peers::decode_for_fuzzing(bytes));
+fuzz_target!(|bytes: &[u8]| beanpole_declared::decode_for_fuzzing(bytes));

@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 use std::sync::mpsc;
 
 use beanpole_fuzz::log_image::{Repair, dir, first_segment, open, repair};
-use beanpole_storage::error::{Fault, StorageError};
-use beanpole_storage::wal::{EntryId, Recovered};
 use beanpole_system::disk::Disk;
 use beanpole_testing::sim::{Crash, SimDisk};
+use beanpole_wal::error::{Fault, StorageError};
+use beanpole_wal::wal::{EntryId, Recovered};
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use beanpole_storage::background::{Background, BackgroundOptions};
-use beanpole_storage::error::StorageError;
-use beanpole_storage::wal::{EntryId, Recovered, Wal, WalOptions};
-use beanpole_storage::{Now, Owner};
 use beanpole_system::disk::Disk;
 use beanpole_testing::sim::SimDisk;
+use beanpole_wal::background::{Background, BackgroundOptions};
+use beanpole_wal::error::StorageError;
+use beanpole_wal::wal::{EntryId, Recovered, Wal, WalOptions};
+use beanpole_wal::{Now, Owner};
 use bytes::Bytes;
 use crc32fast::Hasher;
 

@@ -16,8 +16,8 @@ use beanpole_queue::{
     Turn, Wait,
 };
 use beanpole_raft::recode_entry;
-use beanpole_storage::wal::{EntryId, Payload};
 use beanpole_testing::sim::SimDisk;
+use beanpole_wal::wal::{EntryId, Payload};
 use bytes::Bytes;
 
 const BLANK: u8 = 0;

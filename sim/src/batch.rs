@@ -5,8 +5,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use beanpole_chaos::clock;
 use beanpole_planted::Bug;
+use beanpole_testbed::clock;
 use parking_lot::Mutex;
 
 use crate::scenarios::{self, Scenario};

@@ -5,9 +5,9 @@ use std::net::{Shutdown, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use beanpole_chaos::clock::Moment;
 use beanpole_chaos::workload::{Host, Wait, Wire};
 use beanpole_system::net::Socket;
+use beanpole_testbed::clock::Moment;
 use tokio::io::Interest;
 
 use crate::world::{self, timeout};

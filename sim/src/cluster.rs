@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use beanpole_client::{Credentials, Security};
+use beanpole_declared::Peers;
 use beanpole_link::Secret;
-use beanpole_peers::Peers;
 use beanpole_protocol::admin::{
     Administrator, ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request,
 };

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use beanpole_peers::{Declaration, DeclaredSecret, Fate, Peers};
+use beanpole_declared::{Declaration, DeclaredSecret, Fate, Peers};
 use beanpole_server::{Machine, Options, Server};
-use beanpole_storage::{Owner, identity};
 use beanpole_system::disk::Disk;
+use beanpole_wal::{Owner, identity};
 use futures_util::FutureExt;
 
 use crate::world::Process;

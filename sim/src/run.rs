@@ -281,7 +281,7 @@ impl Run {
         &self,
         name: &str,
         members: &[usize],
-        began: beanpole_chaos::clock::Moment,
+        began: beanpole_testbed::clock::Moment,
     ) -> Result<()> {
         Ok(self.lines.send(Line::Fault(Fault {
             name: name.to_owned(),

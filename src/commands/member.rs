@@ -27,8 +27,8 @@ use beanpole_config::{
     Address, Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
     metrics_of_server, path_parser, read_declaration, review_declaration,
 };
+use beanpole_declared::{Declaration, Fate, Peers};
 use beanpole_metrics::Board;
-use beanpole_peers::{Declaration, Fate, Peers};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_protocol::parse_seconds;
 use beanpole_raft::{REPAIR_WAIT_MAX, StartError};

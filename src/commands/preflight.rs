@@ -8,8 +8,8 @@ use nix::unistd::User;
 
 use super::exit::say;
 use beanpole_config::{Address, Config};
-use beanpole_storage::identity;
 use beanpole_system::disk::RealDisk;
+use beanpole_wal::identity;
 
 /// Changes nothing, and binds no port, because the server may be running.
 pub(super) fn warn(config: &Config, member_listen: Option<&String>) {

@@ -10,7 +10,7 @@ use super::restart::Reexec;
 use crate::reload;
 use crate::signals::{Signals, stop_signals};
 use beanpole_config::{AddedSettings, Config};
-use beanpole_peers::Peers;
+use beanpole_declared::Peers;
 use beanpole_raft::StartError;
 use beanpole_server::{BindError, BuildError, Server, ServerError};
 

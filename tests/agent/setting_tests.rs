@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_chaos::testbed::slow_fsync;
+use beanpole_testbed::slow_fsync;
 
 use super::host::AppHost;
 use crate::support::{Cluster, ClusterOptions, Machine, PATIENCE, cluster_options, wait_until};

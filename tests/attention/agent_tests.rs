@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::Hosts;
+use beanpole_testbed::Hosts;
 use rustix::process::Signal;
 
 use super::scene::{Scene, listed};

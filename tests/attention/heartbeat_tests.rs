@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
-use beanpole_chaos::testbed::manual::repository_file;
+use beanpole_testbed::manual::repository_file;
 use rustix::process::Signal;
 use serde_json::json;
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use beanpole::metrics::MetricsPort;
 use beanpole_admin::AdminSocket;
-use beanpole_chaos::testbed::manual::repository_file;
 use beanpole_console::Console;
 use beanpole_metrics::{Board, attention_families};
 use beanpole_protocol::admin::{
     Administrator, AdviceKind, ClusterStatus, Problem, ProblemKind, Reply, Request,
 };
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_testbed::manual::repository_file;
 use futures_util::future::BoxFuture;
 use rustix::process::Signal;
 use serde_json::json;

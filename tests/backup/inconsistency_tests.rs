@@ -7,11 +7,11 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use beanpole_queue::{Batch, Level, LogicalTime, Part};
-use beanpole_storage::background::{Background, BackgroundOptions};
-use beanpole_storage::checkpoint::{self, Checkpoints};
-use beanpole_storage::identity;
-use beanpole_storage::wal::{EntryId, Fatal, Payload, Wal, WalOptions};
 use beanpole_system::disk::RealDisk;
+use beanpole_wal::background::{Background, BackgroundOptions};
+use beanpole_wal::checkpoint::{self, Checkpoints};
+use beanpole_wal::identity;
+use beanpole_wal::wal::{EntryId, Fatal, Payload, Wal, WalOptions};
 
 use super::backup_tests::expect_all;
 use super::{run, run_well};

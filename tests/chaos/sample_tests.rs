@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::clock::Clock;
+use beanpole_testbed::clock::Clock;
 
 use super::scene::expect_service;
 use crate::support::{ClusterOptions, PATIENCE, alone, cluster_options};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use beanpole_chaos::faults::{
     FaultError, Installed, Kind, Plan, Target, heal_all, install, patterns, recover,
 };
-use beanpole_chaos::testbed::Way;
+use beanpole_testbed::Way;
 
 use super::scene::{cluster_for, expect_service, hurt, only, suffer, suffer_in};
 use crate::support::{

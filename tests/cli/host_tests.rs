@@ -55,7 +55,7 @@ fn each_patch_of_the_workspace_is_documented_for_embedding() {
         include_str!("../../Cargo.toml").split_once("[patch.crates-io]\n").expect("it has one");
     for patch in patches.lines().take_while(|line| !line.is_empty()) {
         let line = patch.replace("path = \"", "path = \"../beanpole/");
-        assert!(include_str!("../../crates/server/src/lib.rs").contains(&line), "{line}");
+        assert!(include_str!("../../crates/serve/server/src/lib.rs").contains(&line), "{line}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_chaos::testbed::Cut;
+use beanpole_testbed::Cut;
 
 use super::scene::{cabled, lead};
 use crate::support::{Cluster, PATIENCE, alone, now};

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use beanpole_storage::background::{Background, BackgroundOptions};
-use beanpole_storage::identity::DataDirectory;
-use beanpole_storage::wal::{EntryId, Payload, SyncPolicy, Wal, WalOptions};
-use beanpole_storage::{Now, Owner};
 use beanpole_system::disk::RealDisk;
+use beanpole_wal::background::{Background, BackgroundOptions};
+use beanpole_wal::identity::DataDirectory;
+use beanpole_wal::wal::{EntryId, Payload, SyncPolicy, Wal, WalOptions};
+use beanpole_wal::{Now, Owner};
 use bytes::Bytes;
 
 use crate::support::now;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_chaos::clock::Moment;
+use beanpole_testbed::clock::Moment;
 
 use crate::support::{Load, PATIENCE, Server, Target, Traffic, Verdict, longest_gap};
 

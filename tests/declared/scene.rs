@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::{Client, Lock, Machine, PATIENCE, Process, one_of, wait_for_log, wait_until};
-use beanpole_chaos::testbed::ready_port;
+use beanpole_testbed::ready_port;
 
 /// The exit status of a member that starts over.
 const RESTART: i32 = 75;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::{SyncFault, slow_fsync};
+use beanpole_testbed::{SyncFault, slow_fsync};
 
 use super::habits::{laravel_round, put, web_request};
 use crate::support::{

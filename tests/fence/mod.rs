@@ -109,15 +109,15 @@ fn a_breach_of_each_rule_is_noticed() {
         ("src/commands/agent.rs", "use crate::{client, server::run};"),
         ("src/commands/top.rs", "use crate::compat::cli::TopArguments;"),
         ("src/server/run.rs", "fn f(_: crate::cli::Invocation) {}"),
-        ("crates/tools/src/backup/report.rs", "use beanpole_queue::CredentialKind;"),
-        ("crates/storage/src/wal/mod.rs", "use std::fs::File;"),
-        ("crates/storage/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
+        ("crates/operate/tools/src/backup/report.rs", "use beanpole_queue::CredentialKind;"),
+        ("crates/store/wal/src/wal/mod.rs", "use std::fs::File;"),
+        ("crates/store/wal/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
         ("src/server/run.rs", "async fn f() { tokio::fs::read(\"x\").await }"),
-        ("crates/queue/src/job.rs", "use std::time::{Duration, Instant};"),
+        ("crates/store/queue/src/job.rs", "use std::time::{Duration, Instant};"),
         ("src/server/run.rs", "fn f() { tokio::time::Instant::now() }"),
         ("src/server/run.rs", "use rustix::time::clock_gettime;"),
         ("src/server/run.rs", "fn f() -> std::time::SystemTime { todo() }"),
-        ("crates/raft/src/node.rs", "fn f() { tokio::spawn(g()); }"),
+        ("crates/cluster/raft/src/node.rs", "fn f() { tokio::spawn(g()); }"),
     ];
     for (path, text) in breaches {
         let found = rules::breaches(&Source::new(path, text));
@@ -136,10 +136,10 @@ fn a_breach_of_each_rule_is_noticed() {
 #[test]
 fn allowed_code_breaks_no_rule() {
     let allowed = [
-        ("crates/queue/src/job.rs", "// Not std::fs.\nuse std::time::Duration;"),
+        ("crates/store/queue/src/job.rs", "// Not std::fs.\nuse std::time::Duration;"),
         ("src/commands/agent.rs", "/* crate::server */ const NAME: &str = \"crate::server\";"),
         ("src/server/run.rs", "#[cfg(test)]\nmod tests {\n    use std::fs::File;\n}\n"),
-        ("crates/storage/src/wal/tests/crash.rs", "use std::fs::File;"),
+        ("crates/store/wal/src/wal/tests/crash.rs", "use std::fs::File;"),
         ("src/server/listener.rs", "fn f() { rustix::fs::unlink(path) }"),
         ("src/commands/demo/run.rs", "fn f<'a>(x: &'a str) -> char { '\"' } // beanpole_raft"),
     ];

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use beanpole_chaos::testbed::manual::{repository_file, snippet, snippet_with_port};
-use beanpole_chaos::testbed::php;
+use beanpole_testbed::manual::{repository_file, snippet, snippet_with_port};
+use beanpole_testbed::php;
 
 use crate::support::left_out;
 

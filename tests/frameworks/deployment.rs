@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
-use beanpole_chaos::testbed::manual::snippet;
+use beanpole_testbed::manual::snippet;
 use rustix::process::Signal;
 use tempfile::TempDir;
 

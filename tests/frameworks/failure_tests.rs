@@ -4,7 +4,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::snippet;
+use beanpole_testbed::manual::snippet;
 
 use super::application::Framework;
 use super::deployment::{shell, succeed};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::{repository_file, snippet};
-use beanpole_chaos::testbed::php;
+use beanpole_testbed::manual::{repository_file, snippet};
+use beanpole_testbed::php;
 
 use super::application::Framework;
 use super::deployment::{shell, succeed};

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::snippet;
+use beanpole_testbed::manual::snippet;
 use rustix::process::Signal;
 
 use super::application::Framework;

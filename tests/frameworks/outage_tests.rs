@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::snippet;
+use beanpole_testbed::manual::snippet;
 use rustix::process::Signal;
 
 use super::application::Framework;

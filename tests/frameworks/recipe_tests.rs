@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::{repository_file, snippet};
+use beanpole_testbed::manual::{repository_file, snippet};
 
 use super::application::Framework;
 use super::deployment::{shell, succeed};

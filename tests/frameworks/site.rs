@@ -5,8 +5,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::manual::{repository_file, snippet};
-use beanpole_chaos::testbed::php;
+use beanpole_testbed::manual::{repository_file, snippet};
+use beanpole_testbed::php;
 use tempfile::TempDir;
 
 use super::application::Framework;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use beanpole_peers::{DeclaredSecret, Fate, Origin};
+use beanpole_declared::{DeclaredSecret, Fate, Origin};
 use beanpole_setup::{
     DeclaredMember, DirectoryLock, JoinToken, Keys, Layout, MemberAddress, Replacement, Restore,
     Role, SetupError, has_left, inherit_credentials, prepare_first, prepare_joining,

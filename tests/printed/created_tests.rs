@@ -1,6 +1,6 @@
 //! The commands that a cluster from `cluster create` advises.
 
-use beanpole_chaos::testbed::ready_port;
+use beanpole_testbed::ready_port;
 
 use super::terminal::{LOCAL, READY, REMOTE, Terminal, command_in, start};
 use crate::support::{CREATED, Client, JOINED, Machine, Process, wait_for_log};

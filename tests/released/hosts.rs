@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use beanpole_chaos::testbed::ready_port;
+use beanpole_testbed::ready_port;
 
 use super::{Left, NEWEST, SEGMENT_SIZE, format_of};
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};

@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::Command;
 
-use beanpole_history::{History, Ring, file};
+use beanpole_finished::{History, Ring, file};
 use beanpole_protocol::admin::{Series, Span};
 use beanpole_system::disk::RealDisk;
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::slow_fsync;
+use beanpole_testbed::slow_fsync;
 use serde_json::{Value, json};
 
 use super::scene::{Scene, text};

@@ -1,4 +1,4 @@
-//! Rules of tubes on real members. What each rule does is tested in `crates/queue`.
+//! Rules of tubes on real members. What each rule does is tested in `crates/store/queue`.
 
 mod note_tests;
 mod overrun_tests;

@@ -1,4 +1,4 @@
-//! Schedules on real members. When turns come is tested in `crates/member`.
+//! Schedules on real members. When turns come is tested in `crates/cluster/coordination`.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use beanpole::client::{Client as RustClient, Options, Session};
-use beanpole_chaos::testbed::CpuGroup;
 use beanpole_protocol::TubeName;
 use beanpole_setup::Profile;
+use beanpole_testbed::CpuGroup;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 

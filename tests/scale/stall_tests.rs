@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::run;
+use beanpole_testbed::run;
 
 use super::measure::{self, STEP_LIMIT};
 use super::scenario::has_jobs;

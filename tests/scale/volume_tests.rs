@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::{SlowVolume, run};
+use beanpole_testbed::{SlowVolume, run};
 use rustix::fs::{Advice, fadvise};
 
 use super::scenario::has_jobs;

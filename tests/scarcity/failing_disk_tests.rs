@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use beanpole_chaos::testbed::{BadDisk, Defect};
+use beanpole_testbed::{BadDisk, Defect};
 
 use crate::support::{Machine, Server, ServerOptions, Target, run_to_end};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::Hosts;
+use beanpole_testbed::Hosts;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, printed_token};
 use crate::support::{Machine, Process, free_port, left_out, now};

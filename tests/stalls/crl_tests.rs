@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use beanpole_chaos::testbed::run;
+use beanpole_testbed::run;
 use tempfile::TempDir;
 
 use crate::memory::peak_bytes;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use beanpole_chaos::testbed::run;
+use beanpole_testbed::run;
 
 use crate::support::{
     Cluster, ClusterOptions, PATIENCE, cluster_options, run_to_end, tube_command, wait_until,

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::{SyncFault, run};
+use beanpole_testbed::{SyncFault, run};
 use tempfile::TempDir;
 
 use crate::support::{

@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use beanpole_chaos::testbed::{is_port_free, owner};
 use beanpole_system::random;
+use beanpole_testbed::{is_port_free, owner};
 
 /// A lock that is held until this is dropped, or its process ends.
 #[must_use]

@@ -1,5 +1,5 @@
 //! What all integration tests share: the programs under test, and a clock. Servers,
-//! clusters, disks and clients are from `beanpole_chaos::testbed`.
+//! clusters, disks and clients are from `beanpole_testbed`.
 //!
 //! Nothing here uses code of the server, so that a mistake there cannot hide itself.
 
@@ -16,11 +16,11 @@ mod time;
 
 pub(crate) use agent::{agent_before, agent_before_one, agent_of};
 pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
-pub(crate) use beanpole_chaos::testbed::{
+pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
+pub(crate) use beanpole_testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
     Random, Server, ServerOptions, Transport, Way, can_worsen, free_port, is_port_free,
 };
-pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use cluster::{
     cluster_command, cluster_of, cluster_options, member_at_level_4, tube_command,
 };

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use beanpole_chaos::testbed::{PATIENCE, Process, Program};
+use beanpole_testbed::{PATIENCE, Process, Program};
 
 /// The servers under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

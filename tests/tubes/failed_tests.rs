@@ -1,4 +1,4 @@
-//! `tube failed`, `tube retry` and `tube set --inherit` on real servers. The rules are tested in `crates/queue`.
+//! `tube failed`, `tube retry` and `tube set --inherit` on real servers. The rules are tested in `crates/store/queue`.
 
 use std::fs;
 use std::path::Path;

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream},

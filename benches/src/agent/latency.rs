@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use beanpole_chaos::testbed::Agent;
+use beanpole_testbed::Agent;
 use hdrhistogram::Histogram;
 
 use super::relay;

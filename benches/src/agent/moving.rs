@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use beanpole_chaos::testbed::{Agent, Cluster};
+use beanpole_testbed::{Agent, Cluster};
 use hdrhistogram::Histogram;
 use rustix::process::Signal;
 

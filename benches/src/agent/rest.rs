@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::Agent;
+use beanpole_testbed::Agent;
 
 use super::crowd;
 use crate::common::{

@@ -3,7 +3,7 @@
 
 use std::{io::Write, net::SocketAddr, thread};
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 
 use super::{
     base,

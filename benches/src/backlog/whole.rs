@@ -3,7 +3,7 @@
 
 use std::{thread, time::Duration};
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 
 use super::{
     base,

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 
 use crate::common::clock;
 

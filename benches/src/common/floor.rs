@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::testbed::{PATIENCE, Process, ready_port};
+use beanpole_testbed::{PATIENCE, Process, ready_port};
 use rustix::{
     buffer::spare_capacity,
     event::{PollFd, PollFlags, epoll, poll},
@@ -305,7 +305,7 @@ impl Log {
 mod tests {
     use std::{thread, time::Duration};
 
-    use beanpole_chaos::testbed::Client;
+    use beanpole_testbed::Client;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The memory limits of a server, and whether it has kept to them.
 
-use beanpole_chaos::testbed::MemoryGroup;
+use beanpole_testbed::MemoryGroup;
 
 use super::{
     section::{Section, mebibytes},

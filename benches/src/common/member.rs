@@ -3,7 +3,8 @@
 
 use std::{fs, net::SocketAddr, path::Path, process::Command, time::Duration};
 
-use beanpole_chaos::testbed::{self, Cluster};
+use beanpole_testbed;
+use beanpole_testbed::Cluster;
 
 use super::{
     Fallible,

@@ -9,9 +9,8 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::testbed::{
-    self, Agent, Client, Cluster, ClusterOptions, Hosts, PATIENCE, Process, Way,
-};
+use beanpole_testbed;
+use beanpole_testbed::{Agent, Client, Cluster, ClusterOptions, Hosts, PATIENCE, Process, Way};
 
 use super::{
     Fallible,

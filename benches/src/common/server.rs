@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::testbed::{
-    self, Certificates, Cluster, ClusterOptions, Process, Program, ServerOptions, Transport,
+use beanpole_testbed;
+use beanpole_testbed::{
+    Certificates, Cluster, ClusterOptions, Process, Program, ServerOptions, Transport,
 };
 use clap::ValueEnum;
 use tempfile::TempDir;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use beanpole_chaos::testbed::Cluster;
+use beanpole_testbed::Cluster;
 use clap::ValueEnum;
 
 /// A way to lose a member.

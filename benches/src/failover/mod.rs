@@ -15,7 +15,7 @@ use std::{
     process::ExitCode,
 };
 
-use beanpole_chaos::testbed::{Cluster, ClusterOptions};
+use beanpole_testbed::{Cluster, ClusterOptions};
 
 use self::{
     fault::{Fault, Role},

@@ -4,10 +4,8 @@
 use std::{thread, time::Duration};
 
 use beanpole_chaos::summary::{Verdict, longest_gap};
-use beanpole_chaos::{
-    testbed::Cluster,
-    workload::{Load, Traffic},
-};
+use beanpole_chaos::workload::{Load, Traffic};
+use beanpole_testbed::Cluster;
 
 use super::fault::{Fault, Role};
 

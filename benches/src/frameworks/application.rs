@@ -8,7 +8,8 @@ use std::{
     process::Command,
 };
 
-use beanpole_chaos::testbed::{self, Process};
+use beanpole_testbed;
+use beanpole_testbed::Process;
 use clap::ValueEnum;
 
 use crate::common::Fallible;

@@ -14,10 +14,8 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::{
-    program::released,
-    testbed::{SlowVolume, can_worsen},
-};
+use beanpole_chaos::program::released;
+use beanpole_testbed::{SlowVolume, can_worsen};
 use clap::Parser;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, thread, time::Duration};
 
-use beanpole_chaos::testbed::PATIENCE;
+use beanpole_testbed::PATIENCE;
 
 use super::application::{Application, TUBE};
 use crate::common::{Fallible, client::Client, clock, remote::RemoteQueue, wire::Reply};

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::testbed::{Client, Random};
+use beanpole_testbed::{Client, Random};
 
 use super::{
     queue::{Queue, Role, TUBE},

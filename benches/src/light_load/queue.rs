@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use beanpole_chaos::testbed::{Agent, Cluster, ClusterOptions};
+use beanpole_testbed::{Agent, Cluster, ClusterOptions};
 
 use crate::common::{
     Fallible,

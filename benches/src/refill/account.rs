@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use beanpole_chaos::testbed::{self, PATIENCE, Random};
+use beanpole_testbed;
+use beanpole_testbed::{PATIENCE, Random};
 
 use super::judge::{Counts, Looked};
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use beanpole_chaos::testbed::Cluster;
+use beanpole_testbed::Cluster;
 
 use super::{
     account::{self, Backlog},

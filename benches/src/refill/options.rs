@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 use clap::Parser;
 
 use super::paced::Offered;

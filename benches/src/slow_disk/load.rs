@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use beanpole_chaos::testbed::{Random, SlowVolume};
+use beanpole_testbed::{Random, SlowVolume};
 use clap::ValueEnum;
 
 use crate::common::{Fallible, client::Client, clock::now, wire::Reply};

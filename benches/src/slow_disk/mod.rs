@@ -14,11 +14,9 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::{
-    program::released,
-    testbed::{
-        Agent, Cluster, ClusterOptions, Program, Server, ServerOptions, SlowVolume, Transport,
-    },
+use beanpole_chaos::program::released;
+use beanpole_testbed::{
+    Agent, Cluster, ClusterOptions, Program, Server, ServerOptions, SlowVolume, Transport,
 };
 use clap::{Parser, ValueEnum};
 

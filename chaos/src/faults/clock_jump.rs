@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::scene::Scene;
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// How far the clock jumps, seconds.
 const JUMPS: [i64; 6] = [-3600, -90, -2, 2, 90, 3600];

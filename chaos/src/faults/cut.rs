@@ -4,7 +4,7 @@
 use super::scene::{Scene, hurting};
 use super::target::{cut, ends};
 use super::{FaultError, Installed, Kind, Plan, Target};
-use crate::testbed::{Cluster, Cut, Random};
+use beanpole_testbed::{Cluster, Cut, Random};
 
 /// All sets of directions between three members, including the empty one.
 pub fn patterns() -> Vec<Plan> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::scene::{Scene, hurting, production};
 use super::{FaultError, Installed, Kind};
-use crate::testbed::{Cluster, DnsAnswer, Random};
+use beanpole_testbed::{Cluster, DnsAnswer, Random};
 
 /// The delay of slow answers: more than a member waits for a link, less than the C library waits.
 const DELAY_MILLISECONDS: std::ops::Range<u64> = 2_000..4_000;

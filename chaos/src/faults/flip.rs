@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::scene::Scene;
 use super::{FaultError, Installed, UP_WITHIN, membership};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// The exit status of a server that refuses its data directory.
 const EXIT_DATA_DIR: i32 = 10;

@@ -2,7 +2,7 @@
 
 use super::scene::{Scene, hurting};
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 pub(super) fn install(
     scene: &Scene,

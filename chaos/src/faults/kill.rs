@@ -2,7 +2,7 @@
 
 use super::scene::Scene;
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// The members stay down until this is healed.
 pub(super) fn install(

@@ -2,7 +2,7 @@
 
 use super::scene::{Scene, hurting, require_work};
 use super::{FaultError, Installed, UP_WITHIN, up};
-use crate::testbed::{Cluster, PATIENCE, Random};
+use beanpole_testbed::{Cluster, PATIENCE, Random};
 
 /// How many members a cluster grows to.
 const GROWN: usize = 3;

@@ -37,7 +37,7 @@ pub use scene::{Installed, Plan, heal_all};
 pub use target::Target;
 pub use up::UP_WITHIN;
 
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 use scene::Scene;
 
 /// Installs a fault.

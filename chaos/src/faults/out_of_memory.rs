@@ -3,7 +3,7 @@
 
 use super::scene::{Scene, require_work};
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, PATIENCE, Random};
+use beanpole_testbed::{Cluster, PATIENCE, Random};
 
 pub(super) fn install(
     scene: &Scene,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::scene::{Scene, require_work};
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random, SyncFault};
+use beanpole_testbed::{Cluster, Random, SyncFault};
 
 /// Under load, writes overlap within this time after the disk has become slow.
 const OVERLAPS_WITHIN: Duration = Duration::from_secs(5);

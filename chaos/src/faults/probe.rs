@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::Kind;
-use crate::testbed::{
+use beanpole_testbed::{
     LoopDisk, MemoryGroup, can_have_cables, can_have_clocks, can_have_production, can_worsen, run,
 };
 

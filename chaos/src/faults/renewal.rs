@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use super::scene::{Scene, hurting, production};
 use super::{FaultError, Installed, up};
 use crate::history::{Audit, Topic};
-use crate::testbed::{AGENT_CERTIFICATE, Cluster, Random, host_name, run};
+use beanpole_testbed::{AGENT_CERTIFICATE, Cluster, Random, host_name, run};
 
 /// The certificate of a member of a created cluster, among its credentials.
 const MEMBER_CERTIFICATE: &str = "member.pem";
@@ -165,7 +165,7 @@ fn request(holder: &str, host: &str, ca: &str, defect: Option<Defect>) -> String
 fn openssl(dir: &Path, arguments: &str) -> Result<(), FaultError> {
     let mut command = Command::new("openssl");
     // A certificate that begins now would not be valid yet after a later `clock-jump`.
-    command.envs(crate::testbed::clock_of_yesterday());
+    command.envs(beanpole_testbed::clock_of_yesterday());
     run(command.current_dir(dir).args(arguments.split_whitespace())).map_err(FaultError::not_taken)
 }
 

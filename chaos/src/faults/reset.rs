@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::scene::Scene;
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// How often connections are reset: those that were opened again are reset, too.
 const TIMES: u32 = 3;

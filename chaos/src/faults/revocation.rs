@@ -11,8 +11,8 @@ use anyhow::{Result, anyhow, ensure};
 use super::scene::{Scene, hurting, production};
 use super::{FaultError, Installed, up};
 use crate::history::{Audit, Topic};
-use crate::testbed::{Agent, Client, Cluster, Random, run};
 use crate::workload::script::{ask, expect, put};
+use beanpole_testbed::{Agent, Client, Cluster, Random, run};
 
 const PERMISSION: &str = "work=pay.*";
 /// The client that loses it, and the one that puts the jobs.

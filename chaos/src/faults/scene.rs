@@ -2,7 +2,7 @@
 
 use super::{FaultError, Kind, Target, up};
 use crate::history::Audit;
-use crate::testbed::{Cluster, Production, Random};
+use beanpole_testbed::{Cluster, Production, Random};
 
 /// A fault to install.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::scene::Scene;
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, Random, Way};
+use beanpole_testbed::{Cluster, Random, Way};
 
 /// Additional delays of each packet, milliseconds: from the next room to the other side of the earth, where an
 /// answer takes longer than an election.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::scene::{Scene, require_work};
 use super::{FaultError, Installed};
-use crate::testbed::{Cluster, PATIENCE, Random, SyncFault};
+use beanpole_testbed::{Cluster, PATIENCE, Random, SyncFault};
 
 /// Additional time of each sync, milliseconds: some less and some more than the 300 ms after which a leader
 /// hands the leadership over.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::FaultError;
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// The directions between three members: from, to. The index here is the bit in [`Target::Ways`].
 pub(super) const WAYS: [(usize, usize); 6] = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)];

@@ -2,7 +2,7 @@
 
 use super::scene::{Scene, require_work};
 use super::{FaultError, Installed, up};
-use crate::testbed::{Cluster, PATIENCE, Random};
+use beanpole_testbed::{Cluster, PATIENCE, Random};
 
 /// Restarts the members one after the other. All serve again when this returns.
 pub(super) fn install(

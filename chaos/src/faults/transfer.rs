@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::scene::{Scene, hurting};
 use super::{FaultError, Installed, Target, membership, up};
-use crate::testbed::{Cluster, PATIENCE, Random};
+use beanpole_testbed::{Cluster, PATIENCE, Random};
 
 /// Hurts nobody. If the target is a single member, it becomes the leader.
 pub(super) fn install(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::FaultError;
-use crate::testbed::Cluster;
+use beanpole_testbed::Cluster;
 
 /// The longest time from the start of a member until it serves. Debug builds on a busy machine need long to
 /// replay their log.

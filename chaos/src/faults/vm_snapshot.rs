@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::scene::{Scene, require_work};
 use super::{FaultError, Installed, UP_WITHIN, membership};
 use crate::history::{Audit, Topic};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::{Cluster, Random};
 
 /// How many applied entries a rollback takes from the member, at least.
 const ENTRIES_LOST: u64 = 50;

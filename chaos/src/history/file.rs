@@ -171,11 +171,11 @@ mod tests {
     use std::{fs, mem};
 
     use super::*;
-    use crate::clock::Moment;
     use crate::history::{
-        Body, Command, Fault, FaultState, Head, MemberSample, Outcome, Phase, PhaseName, Record,
-        Reply,
+        Body, Command, Fault, FaultState, Head, Outcome, Phase, PhaseName, Record, Reply,
     };
+    use beanpole_testbed::MemberSample;
+    use beanpole_testbed::clock::Moment;
 
     fn head() -> Line {
         Line::Head(Head { format: FORMAT, seed: 7, members: 3, ..Head::default() })

@@ -9,6 +9,5 @@ mod record;
 pub use file::{FORMAT, HistoryError, write};
 pub use operations::{Audit, Backup, Failover, Topic};
 pub use record::{
-    Body, Command, Fault, FaultState, Head, History, Line, MemberSample, Outcome, Phase, PhaseName,
-    Record, Reply,
+    Body, Command, Fault, FaultState, Head, History, Line, Outcome, Phase, PhaseName, Record, Reply,
 };

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock::Moment;
+use beanpole_testbed::clock::Moment;
 
 /// A comparison with a result that was known in advance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

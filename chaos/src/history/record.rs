@@ -9,7 +9,8 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::operations::{Audit, Backup, Failover};
-use crate::clock::Moment;
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 /// Everything that was recorded in a run, sorted by time.
 #[derive(Clone, Debug, Default)]
@@ -429,32 +430,4 @@ pub enum FaultState {
     Skipped,
     /// It may have been in effect or not.
     Indeterminate,
-}
-
-/// The state of a member at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MemberSample {
-    /// Its index.
-    pub member: u32,
-    /// When.
-    pub at: Moment,
-    /// Whether its process existed, frozen or not.
-    pub is_running: bool,
-    /// Its resident memory, bytes.
-    pub resident_bytes: Option<u64>,
-    /// The most memory that its control group has used, bytes.
-    pub group_bytes_max: Option<u64>,
-    /// How many processes the kernel has killed in its control group for lack of memory.
-    pub oom_kills: Option<u64>,
-    /// Its id in the cluster, 0 while it has none.
-    pub id: Option<u64>,
-    /// The id of the leader that it knows.
-    pub leader: Option<u64>,
-    /// Its term.
-    pub term: Option<u64>,
-    /// The index of the last entry that it has applied.
-    pub applied_index: Option<u64>,
-    /// A hash of its state at that entry.
-    pub digest: Option<String>,
 }

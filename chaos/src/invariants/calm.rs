@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::fate::NEVER;
-use crate::clock::Moment;
-use crate::history::{Fault, FaultState, History, MemberSample};
+use crate::history::{Fault, FaultState, History};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 /// How long a fault may have effects after it was healed.
 const AFTERMATH: Duration = Duration::from_secs(5);

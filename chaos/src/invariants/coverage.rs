@@ -11,10 +11,9 @@ use super::fate;
 use super::index::{self, Index, Job, is_delivery};
 use super::q07_never_early::delay_of;
 use super::repeats;
-use crate::clock::Moment;
-use crate::history::{
-    Command, FaultState, History, MemberSample, Outcome, PhaseName, Record, Reply,
-};
+use crate::history::{Command, FaultState, History, Outcome, PhaseName, Record, Reply};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 /// The least number of commands that members must answer each second before the first fault.
 const PER_SECOND_MIN: u64 = 50;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::fate::{self, NEVER};
 use super::index::{self, Index, Job};
-use crate::clock::Moment;
 use crate::history::{Command, PhaseName, Record};
+use beanpole_testbed::clock::Moment;
 
 /// The jobs of one tube, or of all tubes.
 #[derive(Debug, Default)]

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use super::Finding;
 use super::calm::is_hit;
-use crate::history::{History, MemberSample};
+use crate::history::History;
+use beanpole_testbed::MemberSample;
 
 /// How long after a fault was healed a member may end because of it.
 const AFTERMATH: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Tells what is certain about the effect of one command.
 
-use crate::clock::Moment;
 use crate::history::{Command, Outcome, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// Later than every moment of a run.
 pub(super) const NEVER: Moment = Moment(u64::MAX);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::calm::is_felt;
 use super::fate::{self, NEVER};
-use crate::clock::Moment;
 use crate::history::{Body, Command, History, Outcome, PhaseName, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// The shortest time to run that the server gives a job.
 const TTR_MIN: Duration = Duration::from_secs(1);

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use super::Finding;
 use super::fate;
 use super::index::{Index, Job};
-use crate::clock::Moment;
 use crate::history::Command;
+use beanpole_testbed::clock::Moment;
 
 /// Whether a job may have been kicked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::Finding;
 use super::calm::is_felt;
 use super::coverage::changes_of_leader;
-use crate::clock::Moment;
 use crate::history::History;
+use beanpole_testbed::clock::Moment;
 
 /// How long a fault explains changes after it was healed.
 const AFTERMATH: Duration = Duration::from_secs(5);
@@ -45,7 +45,8 @@ pub(super) fn judge(history: &History, finding: &mut Finding) {
 mod tests {
     use super::super::testing::{Story, measure};
     use super::*;
-    use crate::history::{FaultState, MemberSample};
+    use crate::history::FaultState;
+    use beanpole_testbed::MemberSample;
 
     /// Another member leads every `interval` milliseconds, `changes` times from 1 s on.
     fn led(changes: u64, interval: u64) -> Story {

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use super::Finding;
 use super::fate;
 use super::index::{self, Index};
-use crate::clock::Moment;
 use crate::history::{Command, History, PhaseName};
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

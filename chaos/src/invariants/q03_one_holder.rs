@@ -11,8 +11,8 @@
 
 use super::Finding;
 use super::index::Index;
-use crate::clock::Moment;
 use crate::history::History;
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

@@ -14,8 +14,8 @@ use super::Finding;
 use super::fate;
 use super::index::{Index, Job, is_delivery};
 use super::kicks::{Doubts, Kicked, kicked};
-use crate::clock::Moment;
 use crate::history::{Command, History, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

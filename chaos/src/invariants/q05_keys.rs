@@ -16,8 +16,8 @@ use std::time::Duration;
 use super::Finding;
 use super::fate::{self, NEVER};
 use super::index;
-use crate::clock::Moment;
 use crate::history::{Command, History, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// How long a key is surely remembered.
 const WINDOW: Duration = Duration::from_mins(10);

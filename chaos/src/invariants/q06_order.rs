@@ -15,8 +15,8 @@ use super::Finding;
 use super::fate;
 use super::index::Index;
 use super::ready::{self, Pauses, Ready};
-use crate::clock::Moment;
 use crate::history::{Command, History, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// The position of a job in the order of its tube: priority and id.
 type Rank = (u32, u64);

@@ -16,8 +16,8 @@ use super::fate;
 use super::index::{self, Index, Job, is_delivery};
 use super::kicks::{Doubts, Kicked, kicked};
 use super::q04_redelivery_explained::may_be_taken;
-use crate::clock::Moment;
 use crate::history::{Command, FaultState, History, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// How long a fault may delay jobs after it was healed.
 const AFTERMATH: Duration = Duration::from_secs(3);

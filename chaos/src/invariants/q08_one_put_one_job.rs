@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use super::Finding;
 use super::fate;
 use super::index;
-use crate::clock::Moment;
 use crate::history::{Command, History, Record};
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use super::Finding;
 use super::calm::is_hit;
-use crate::clock::Moment;
-use crate::history::{Fault, History, MemberSample};
+use crate::history::{Fault, History};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 /// Faults whose names begin with this make the kernel kill their members.
 const ORDERED: &str = "oom";
@@ -76,7 +77,8 @@ fn is_ordered(history: &History, sample: &MemberSample, since: Moment) -> bool {
 mod tests {
     use super::super::testing::Story;
     use super::check;
-    use crate::history::{FaultState, MemberSample};
+    use crate::history::FaultState;
+    use beanpole_testbed::MemberSample;
 
     fn sample(at: u64, resident_bytes: u64, oom_kills: u64) -> MemberSample {
         MemberSample {

@@ -18,8 +18,8 @@ use super::fate::{self, NEVER};
 use super::index::{Index, Job};
 use super::kicks::{Kicked, kicked};
 use super::ready::{self, Ready};
-use crate::clock::Moment;
 use crate::history::{Command, History, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use super::Finding;
 use super::calm::is_hit;
-use crate::history::{Fault, History, MemberSample};
+use crate::history::{Fault, History};
+use beanpole_testbed::MemberSample;
 
 /// How long after a fault was healed its member may restart because of it.
 const RESTART: Duration = Duration::from_secs(10);
@@ -68,7 +69,8 @@ fn went_back(history: &History, before: &MemberSample, after: &MemberSample) -> 
 mod tests {
     use super::super::testing::Story;
     use super::check;
-    use crate::history::{FaultState, MemberSample};
+    use crate::history::FaultState;
+    use beanpole_testbed::MemberSample;
 
     fn sample(at: u64, member: u32, applied_index: u64, digest: Option<&str>) -> MemberSample {
         MemberSample {

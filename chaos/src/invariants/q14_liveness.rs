@@ -27,8 +27,8 @@ use super::expiry;
 use super::fate::{self, NEVER};
 use super::index::{self, Connection};
 use super::{exits, leaders};
-use crate::clock::Moment;
 use crate::history::{Command, Fault, FaultState, History, Outcome, PhaseName, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// How long errors are expected after the last fault was healed.
 const SETTLE: Duration = Duration::from_secs(5);

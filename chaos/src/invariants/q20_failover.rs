@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use super::{Finding, fate};
-use crate::clock::Moment;
 use crate::history::{Command, Failover, History, Record};
+use beanpole_testbed::clock::Moment;
 
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();

@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fate::{self, NEVER};
 use super::index::{Index, Job};
-use crate::clock::Moment;
 use crate::history::{Command, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// A job that is surely ready (or held by a ghost).
 #[derive(Clone, Copy, Debug)]

@@ -1,10 +1,11 @@
 //! Writes histories for tests, with times in milliseconds. Job N has the key N, and is in tube "t".
 
-use crate::clock::Moment;
 use crate::history::{
-    Body, Command, FORMAT, Fault, FaultState, Head, History, MemberSample, Outcome, Phase,
-    PhaseName, Record, Reply,
+    Body, Command, FORMAT, Fault, FaultState, Head, History, Outcome, Phase, PhaseName, Record,
+    Reply,
 };
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 use super::Finding;
 

@@ -10,8 +10,8 @@ use anyhow::{Context, Result, ensure};
 use super::history::{History, Job, Sighting};
 use super::host::{Daemon, Host, read};
 use crate::operations::{Actor, retry};
-use crate::testbed::manual::snippet;
-use crate::testbed::{Process, php};
+use beanpole_testbed::manual::snippet;
+use beanpole_testbed::{Process, php};
 
 /// The agent's default port.
 pub(super) const AGENT_PORT: u16 = 11300;

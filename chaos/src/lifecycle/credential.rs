@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::application::AGENT_PORT;
 use super::host::{Daemon, Host};
 use super::operator::{Invitation, Operator};
-use crate::testbed::{Client, PATIENCE};
+use beanpole_testbed::{Client, PATIENCE};
 
 /// How long a put through an agent may take. One whose token is rejected keeps its clients waiting.
 const REPLY_WITHIN: Duration = Duration::from_secs(1);

@@ -7,8 +7,8 @@ use super::credential::{PROBED_TUBE, names};
 use super::history::Event;
 use super::member::Member;
 use super::world::{MEMBERS, World};
-use crate::clock::since_boot;
 use crate::operations::retry;
+use beanpole_testbed::clock::since_boot;
 
 /// The lost members return with a quorum of their own, and run until the new cluster is complete and all hosts use it.
 pub(super) fn recover(world: &mut World) -> Result<()> {

@@ -14,8 +14,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::clock::since_boot;
-use crate::testbed::{Client, Machine, Process, Site};
+use beanpole_testbed::clock::since_boot;
+use beanpole_testbed::{Client, Machine, Process, Site};
 
 /// How long a command may take, or a daemon until it is ready. Debug builds share few cores.
 const LIMIT: Duration = Duration::from_secs(120);

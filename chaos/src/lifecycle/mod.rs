@@ -26,8 +26,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::check::Verdict;
-use crate::clock::now;
-use crate::testbed::{self, Random, php};
+use beanpole_testbed;
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Random, php};
 use options::Step::{Fleet, Mistakes, Pools, Recover, Replace, Restore, Revoke, Rotate};
 use world::World;
 

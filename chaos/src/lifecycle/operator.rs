@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::host::{Host, list, text};
 use crate::operations::retry;
-use crate::testbed::Status;
+use beanpole_testbed::Status;
 
 const PROFILE: &str = "profile";
 

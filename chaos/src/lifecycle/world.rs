@@ -12,9 +12,9 @@ use super::member::{First, Member};
 use super::monitor::Monitor;
 use super::operator::Operator;
 use super::options::Lifecycle;
-use crate::clock::since_boot;
 use crate::operations::retry;
-use crate::testbed::Random;
+use beanpole_testbed::Random;
+use beanpole_testbed::clock::since_boot;
 
 pub(super) const MEMBERS: usize = 3;
 const APPLICATIONS: usize = 2;

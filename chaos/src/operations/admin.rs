@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, anyhow, ensure};
 
 use super::cli::{Cli, retry};
-use crate::testbed::{Cluster, join_token};
+use beanpole_testbed::{Cluster, join_token};
 
 /// The operator's profile, and what was done with it.
 pub(crate) struct Admin {

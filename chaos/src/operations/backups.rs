@@ -8,10 +8,10 @@ use tempfile::TempDir;
 
 use super::cli::{Cli, retry};
 use super::inventory::{Job, difference};
-use crate::clock::{Clock, Moment};
 use crate::history::{Audit, Backup, Line, Topic};
-use crate::testbed::{Client, PATIENCE, Program, Server, ServerOptions};
 use crate::workload::read_body;
+use beanpole_testbed::clock::{Clock, Moment};
+use beanpole_testbed::{Client, PATIENCE, Program, Server, ServerOptions};
 
 /// A backup whose command has succeeded.
 pub(crate) struct TakenBackup {

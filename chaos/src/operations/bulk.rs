@@ -14,10 +14,10 @@ use super::actor::{Actor, Pacer};
 use super::backups::TakenBackup;
 use super::cli::{Cli, retry};
 use super::inventory::{Job, difference, surplus};
-use crate::clock::Clock;
 use crate::history::{Audit, Line, Topic};
-use crate::testbed::Client;
 use crate::workload::script;
+use beanpole_testbed::Client;
+use beanpole_testbed::clock::Clock;
 
 /// The jobs of a round: more than one step of a bulk command changes, also after a quarter is cleared.
 const JOBS: u32 = 1_400;

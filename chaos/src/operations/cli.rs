@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
 use super::inventory::Job;
-use crate::clock::now;
+use beanpole_testbed::clock::now;
 
 /// How long a command may run, and for how long a failed one is repeated: longer than any fault.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -11,10 +11,10 @@ use anyhow::{Result, ensure};
 use super::actor::{Actor, Pacer};
 use super::cli::Cli;
 use super::inventory::{Job, difference};
-use crate::clock::{Clock, now};
 use crate::history::{Audit, Line, Topic};
-use crate::testbed::Client;
 use crate::workload::script::{ask, expect, put};
+use beanpole_testbed::Client;
+use beanpole_testbed::clock::{Clock, now};
 
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a job with a TTR of one second may take to reach the dead-letter tube, faults included.

@@ -8,7 +8,7 @@ use plotters::prelude::{Color, DrawingArea, IntoFont, RGBColor, SVGBackend, Text
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
 use super::series::Series;
-use crate::clock::Moment;
+use beanpole_testbed::clock::Moment;
 
 /// Units of the picture, which scales with the page.
 pub(super) const WIDTH: u32 = 1200;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::clock::Moment;
 use crate::history::{Command, Outcome};
+use beanpole_testbed::clock::Moment;
 
 /// A moment, in seconds with thousandths.
 pub(super) fn moment(at: Moment) -> String {

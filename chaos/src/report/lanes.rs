@@ -3,8 +3,8 @@
 use plotters::prelude::{Color, PathElement, Rectangle, Text};
 use plotters::style::text_anchor::HPos;
 
-use crate::clock::Moment;
 use crate::history::{Fault, FaultState, History, PhaseName};
+use beanpole_testbed::clock::Moment;
 
 use super::canvas::{Area, CHARACTER_WIDTH, DrawError, LEFT, WIDTH_OF_PLOTS, text, x_of};
 use super::colours::{self, FAINT_INK, FAULT, GRID, INK, PHASE};

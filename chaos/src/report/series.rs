@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::clock::Moment;
-use crate::history::{Command, History, MemberSample, Outcome, PhaseName, Record};
+use crate::history::{Command, History, Outcome, PhaseName, Record};
 use crate::workload::{Latency, latency_of, may_wait};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 /// The most steps of a run. If it takes longer, a step is more than a second.
 const STEPS_MAX: u64 = 7_200;

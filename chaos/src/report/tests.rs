@@ -1,11 +1,12 @@
 //! Tests the page of a made-up run.
 
-use crate::clock::Moment;
 use crate::history::{
-    Body, Command, FORMAT, Fault, FaultState, Head, History, MemberSample, Outcome, Phase,
-    PhaseName, Record, Reply,
+    Body, Command, FORMAT, Fault, FaultState, Head, History, Outcome, Phase, PhaseName, Record,
+    Reply,
 };
 use crate::invariants::{Finding, Invariant, Repeats};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::Moment;
 
 use super::*;
 

@@ -7,10 +7,10 @@ use std::sync::mpsc::SyncSender;
 use anyhow::{Result, anyhow};
 
 use super::options::{Live, Setup, Via};
-use crate::clock::Clock;
 use crate::history::Line;
 use crate::operations::{Actor, Cli, Operator, TakenBackup, Tenant};
-use crate::testbed::{AGENT_CERTIFICATE, Agent, Cluster};
+use beanpole_testbed::clock::Clock;
+use beanpole_testbed::{AGENT_CERTIFICATE, Agent, Cluster};
 
 /// Rules for the workload's tubes. Members evaluate them for each job, but they never apply, because the
 /// checks of the workload do not model rules.

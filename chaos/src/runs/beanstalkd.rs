@@ -11,10 +11,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 
 use crate::check::Verdict;
-use crate::clock::{Clock, now};
-use crate::history::{self, Fault, FaultState, Head, Line, MemberSample};
-use crate::testbed::{Program, Random, Server, ServerOptions, Transport, free_port};
+use crate::history::{self, Fault, FaultState, Head, Line};
 use crate::workload::{Workload, WorkloadOptions};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::{Clock, now};
+use beanpole_testbed::{Program, Random, Server, ServerOptions, Transport, free_port};
 
 use super::Live;
 use super::agents::Agents;

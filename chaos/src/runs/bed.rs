@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::faults::Kind;
-use crate::testbed::{ClusterOptions, MemoryGroup, Way};
+use beanpole_testbed::{ClusterOptions, MemoryGroup, Way};
 
 use super::Live;
 

@@ -8,8 +8,8 @@ use rustix::process::Signal;
 use super::stage::Stage;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Failover, FaultState, Line};
-use crate::testbed::Cluster;
 use crate::workload::Workload;
+use beanpole_testbed::Cluster;
 
 /// The default of `election_max_ms`. The failover of a frozen leader cannot begin sooner.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(400);

@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::check::Verdict;
-use crate::clock::Clock;
 use crate::faults::{self, Kind, Plan, Target};
 use crate::history::{self, Fault, FaultState, Head, Line};
 use crate::operations::Actor;
-use crate::testbed::{Agent, Cluster, Random};
 use crate::workload::{self, Workload, WorkloadOptions};
+use beanpole_testbed::clock::Clock;
+use beanpole_testbed::{Agent, Cluster, Random};
 
 use super::agents::Agents;
 use super::bed;

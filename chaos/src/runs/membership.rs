@@ -11,10 +11,10 @@ use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
 
 use crate::check::Verdict;
-use crate::clock::{Moment, now};
 use crate::faults::UP_WITHIN;
 use crate::history::{Fault, FaultState, Line};
-use crate::testbed::{Cluster, PATIENCE, Random, Status};
+use beanpole_testbed::clock::{Moment, now};
+use beanpole_testbed::{Cluster, PATIENCE, Random, Status};
 
 use super::live::perform;
 use super::operator::Wish;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use crate::clock::now;
-use crate::testbed::{Cluster, Status};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Cluster, Status};
 
 /// How long a change may take, with all refusals.
 const LIMIT: Duration = Duration::from_secs(120);

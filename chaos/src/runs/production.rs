@@ -17,9 +17,9 @@ use super::stage::Stage;
 use super::verdict::conclude;
 use super::{Live, Mix, bed};
 use crate::check::Verdict;
-use crate::clock::now;
 use crate::faults::{Kind, Plan, Target};
-use crate::testbed::{Cluster, Random};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Cluster, Random};
 
 /// The pause before a fault.
 const PAUSE: Duration = Duration::from_secs(1);

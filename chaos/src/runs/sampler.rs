@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::clock::Clock;
-use crate::history::{Line, MemberSample};
-use crate::testbed::Watch as Members;
+use crate::history::Line;
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::Watch as Members;
+use beanpole_testbed::clock::Clock;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 

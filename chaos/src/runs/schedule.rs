@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// How long a fault lasts, milliseconds.
 const LASTS: std::ops::RangeInclusive<u64> = 3_000..=9_000;

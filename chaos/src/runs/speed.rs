@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 
 use crate::check::Verdict;
-use crate::clock::now;
-use crate::testbed::{Client, Cluster, ClusterOptions, Way};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Client, Cluster, ClusterOptions, Way};
 
 use super::{Live, bed};
 

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::clock::{Clock, Moment, now};
 use crate::faults::{self, FaultError, Installed, Plan};
-use crate::history::{Fault, FaultState, Line, MemberSample, Phase, PhaseName};
+use crate::history::{Fault, FaultState, Line, Phase, PhaseName};
 use crate::operations::{Actor, TakenBackup};
-use crate::testbed::{Cluster, Random};
 use crate::workload::{self, Backlog, Workload};
+use beanpole_testbed::MemberSample;
+use beanpole_testbed::clock::{Clock, Moment, now};
+use beanpole_testbed::{Cluster, Random};
 
 use super::agents::Agents;
 use super::recording::stop;

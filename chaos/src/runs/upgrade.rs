@@ -21,7 +21,7 @@ use crate::check::Verdict;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Fault, FaultState, Line};
 use crate::operations::Admin;
-use crate::testbed::{Agent, Cluster, Random, run};
+use beanpole_testbed::{Agent, Cluster, Random, run};
 
 use super::failover::terminate;
 use super::live::{Step, perform, play};
@@ -246,7 +246,7 @@ impl Fleet {
         })?;
         let finish = |cluster: &mut Cluster| {
             let mut command = std::process::Command::new(&self.current);
-            crate::testbed::run(
+            beanpole_testbed::run(
                 command.args(["cluster", "finish-upgrade", "-b"]).arg(cluster.data(0)),
             )
             .is_ok()

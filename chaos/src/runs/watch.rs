@@ -3,10 +3,10 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use crate::clock::{Clock, now};
 use crate::history::PhaseName;
 use crate::progress::{ProgressLines, Status};
 use crate::workload::Workload;
+use beanpole_testbed::clock::{Clock, now};
 
 use super::sampler::Leaders;
 

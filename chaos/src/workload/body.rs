@@ -5,7 +5,7 @@
 
 use crate::history::Body;
 
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// The least length of a body: the key in hex.
 pub const BODY_BYTES_MIN: u32 = 16;

@@ -9,7 +9,7 @@ use super::connection::{Connection, Ended, Place};
 use super::hand::Hand;
 use super::kinds::Kind;
 use super::shared::{KeyedPut, Shared};
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// The pause before the second attempt to connect. It doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::Moment;
 use crate::history::{Command, Outcome, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 use super::encode::bytes_of;
 use super::host::Wire;

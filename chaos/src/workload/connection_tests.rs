@@ -8,8 +8,8 @@ use super::super::body::body_bytes;
 use super::super::fake::{Act, FakeServer, read, send};
 use super::super::host::complete;
 use super::*;
-use crate::clock::Clock;
 use crate::history::{Body, Line};
+use beanpole_testbed::clock::Clock;
 
 const LIMIT: Duration = Duration::from_millis(300);
 const PLACE: Place = Place { client: 3, connection: 1, member: 2 };

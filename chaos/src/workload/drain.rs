@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::clock::{Clock, Moment};
 use crate::history::{Command, Line, Reply};
+use beanpole_testbed::clock::{Clock, Moment};
 
 use super::REPLY_LIMIT;
 use super::connection::{Connection, Ended, Place};

@@ -9,7 +9,7 @@ use super::super::fake::{FakeServer, read, send};
 use super::super::{StopFigures, Workload, WorkloadOptions, tube_names};
 use super::*;
 use crate::history::{Outcome, Record};
-use crate::testbed::{Program, Server, ServerOptions, Transport};
+use beanpole_testbed::{Program, Server, ServerOptions, Transport};
 
 /// More lines than a workload writes in a few seconds.
 const LINES_MAX: usize = 1 << 17;

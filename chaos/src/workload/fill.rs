@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::thread;
 
-use crate::clock::Clock;
 use crate::history::{Body, Command, Line, Reply};
+use beanpole_testbed::clock::Clock;
 
 use super::REPLY_LIMIT;
 use super::body::new_key;
@@ -15,7 +15,7 @@ use super::drain::next_client;
 use super::hand::any_priority;
 use super::host::{Host, complete};
 use super::tally::Recorder;
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// The number of connections that put jobs.
 pub const FILL_PARTS: u32 = 8;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::history::{Body, Command, Reply};
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 use super::body::{self, new_key, tube_of};
 use super::connection::{Connection, Ended};

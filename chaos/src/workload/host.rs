@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::clock::{Clock, Moment};
+use beanpole_testbed::clock::{Clock, Moment};
 
 /// The result of a call that may wait.
 pub type Wait<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;

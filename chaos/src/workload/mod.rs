@@ -35,14 +35,14 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::thread::{self, JoinHandle};
 
-use crate::clock::Clock;
 use crate::history::Line;
+use beanpole_testbed::clock::Clock;
 
 use self::client::Client;
 use self::kinds::Kind;
 use self::shared::Shared;
 use self::tally::Recorder;
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 pub use self::body::{BODY_BYTES_MIN, body_bytes, read_body};
 pub use self::drain::{DrainError, DrainFigures, JobCounts, drain, drain_on, look, look_on};

@@ -3,7 +3,7 @@
 //! So the replies show everything that a server has lost or confused.
 
 use crate::history::{Body, Command, Reply};
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 use super::body::{BODY_BYTES_MIN, new_key};
 use super::connection::{Connection, Ended};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::clock::now;
-use crate::testbed::{Client, PATIENCE};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Client, PATIENCE};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::clock::Moment;
 use crate::history::{Command, Reply};
+use beanpole_testbed::clock::Moment;
 
 use super::options::WorkloadOptions;
 use super::tally::Recorder;
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// The most jobs of each kind that are remembered.
 const NOTES_MAX: usize = 1024;
@@ -252,7 +252,7 @@ mod tests {
 
     use super::super::host::complete;
     use super::*;
-    use crate::clock::Clock;
+    use beanpole_testbed::clock::Clock;
 
     fn shared(commands_per_second_max: u32) -> Shared {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));

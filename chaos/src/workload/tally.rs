@@ -7,8 +7,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use super::host::Host;
-use crate::clock::{Clock, Moment};
 use crate::history::{Command, Line, Outcome, Record, Reply};
+use beanpole_testbed::clock::{Clock, Moment};
 
 /// Longer latencies count as this one.
 const LATENCY_MAX: Duration = Duration::from_secs(60);

@@ -7,9 +7,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::clock::{self, Clock, Moment};
 use crate::history::{Body, Command, Head, History, Line, Phase, PhaseName, Record, Reply};
-use crate::testbed::PATIENCE;
+use beanpole_testbed::PATIENCE;
+use beanpole_testbed::clock::{self, Clock, Moment};
 
 use super::body::{BODY_BYTES_MIN, new_key};
 use super::connection::{Connection, Ended, Place};

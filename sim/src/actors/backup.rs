@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use anyhow::{Context, Result, bail};
-use beanpole_chaos::clock::Moment;
 use beanpole_chaos::history::{Backup, Line};
 use beanpole_chaos::workload::read_body;
+use beanpole_coordination::clock::Anchor;
 use beanpole_datadir::{BackupReader, CheckpointFiles, OpenError, codec, found};
-use beanpole_member::clock::Anchor;
 use beanpole_protocol::admin::{CheckpointRequest, JobSelection, JobsRequest, Reply, Request};
 use beanpole_queue::LogicalTime;
-use beanpole_storage::founding::Founding;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::Disk;
+use beanpole_testbed::clock::Moment;
 use beanpole_testing::sim::SimDisk;
+use beanpole_wal::founding::Founding;
 
 use crate::cluster::{Cluster, DATA_DIR, RESTORED, until};
 use crate::world::{self, Process, now, observer, pick, sleep};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use beanpole_chaos::testbed::Random;
+use beanpole_testbed::Random;
 use parking_lot::Mutex;
 
 static RANDOM: Mutex<Option<Random>> = Mutex::new(None);

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use beanpole_chaos::clock::Moment;
+use beanpole_testbed::clock::Moment;
 use tokio::time::{Instant, Timeout};
 
 /// Each reading of the clock takes this long, so that no two moments of a history are equal.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::super::fate::{self, NEVER};
 use super::super::index::{self, Connection, Index, Job, Put, seconds};
-use crate::clock::Moment;
 use crate::history::{Command, Record, Reply};
+use beanpole_testbed::clock::Moment;
 
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use super::super::fate::NEVER;
 use super::super::index::Connection;
 use super::model::{Env, Op, State};
-use crate::clock::Moment;
+use beanpole_testbed::clock::Moment;
 
 /// How far after the first command without a place others can have theirs already.
 const WINDOW: usize = 128;

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::server::{Fault, Server, Time};
-use crate::clock::Moment;
 use crate::history::{
     Body, Command, FORMAT, Head, History, Outcome, Phase, PhaseName, Record, Reply,
 };
 use crate::invariants::index::Connection;
+use beanpole_testbed::clock::Moment;
 
 const CLIENTS: u32 = 16;
 const TUBES: [&str; 3] = ["a", "b", "c"];

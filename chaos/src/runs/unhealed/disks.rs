@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Error, Result, ensure};
 
 use super::hosts::Hosts;
-use crate::clock::now;
 use crate::runs::bed::{MEMORY_BUDGET, MEMORY_LIMIT};
-use crate::testbed::{BadDisk, Cluster, ClusterOptions, Defect, MemoryGroup, PATIENCE};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{BadDisk, Cluster, ClusterOptions, Defect, MemoryGroup, PATIENCE};
 
 const DISK_BYTES: u64 = 2 << 30;
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, ensure};
 
 use super::ledger::Ledger;
-use crate::clock::now;
-use crate::testbed::{Cluster, ClusterOptions, Neighbor};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{Cluster, ClusterOptions, Neighbor};
 
 /// `RestartSec` and `RestartPreventExitStatus` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);

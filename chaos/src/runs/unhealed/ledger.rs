@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 
-use crate::testbed::{Client, PATIENCE};
+use beanpole_testbed::{Client, PATIENCE};
 
 const BODY_BYTES: usize = 8 << 10;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, ensure};
 
 use super::hosts::Hosts;
-use crate::clock::now;
-use crate::testbed::{ClusterOptions, PATIENCE, anonymous_mib};
+use beanpole_testbed::clock::now;
+use beanpole_testbed::{ClusterOptions, PATIENCE, anonymous_mib};
 
 const HOST_MIB: u64 = 1024;
 const BUDGET: &str = "800M";

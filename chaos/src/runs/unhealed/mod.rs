@@ -17,7 +17,7 @@ use clap::ValueEnum;
 
 use crate::check::Verdict;
 use crate::faults::{Kind, probe};
-use crate::testbed::{BadDisk, ClusterOptions, Defect};
+use beanpole_testbed::{BadDisk, ClusterOptions, Defect};
 use disks::DiskFault;
 use hosts::Hosts;
 

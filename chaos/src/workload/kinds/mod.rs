@@ -10,7 +10,7 @@ mod worker;
 
 use super::connection::Ended;
 use super::hand::{Hand, Next, Work};
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// After one step in this many, a client closes its connection without a reason.
 const LEAVES_ONCE_IN: u64 = 2_000;

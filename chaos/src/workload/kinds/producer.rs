@@ -5,7 +5,7 @@ use crate::history::{Command, Reply};
 use super::super::body::BODY_BYTES_MIN;
 use super::super::connection::Ended;
 use super::super::hand::{Hand, Next, Work, any_priority};
-use crate::testbed::Random;
+use beanpole_testbed::Random;
 
 /// The time to run of most jobs, seconds: longer than a change of leader takes.
 const TTR_LONG: std::ops::Range<u32> = 30..36;

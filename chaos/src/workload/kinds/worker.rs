@@ -7,8 +7,8 @@ use crate::history::{Command, Reply};
 use super::super::connection::Ended;
 use super::super::hand::{Hand, Next, Work};
 use super::super::shared::Job;
-use crate::clock::Moment;
-use crate::testbed::Random;
+use beanpole_testbed::Random;
+use beanpole_testbed::clock::Moment;
 
 /// The most jobs that a worker has reserved, including those that it has forgotten.
 const HELD_MAX: usize = 4;

@@ -1,0 +1,60 @@
+//! A member whose disk is nearly full tells the others, so that they leave a quorum its reserve.
+
+use std::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::{self, SpaceAnswer, SpaceReport, kind};
+use crate::cluster::rpc::queries::ask_with;
+use beanpole_coordination::quorum_space::REPORT_LIFE;
+use beanpole_system::clock::since_boot;
+use beanpole_system::periodic;
+
+/// Less space for puts than this is reported, bytes. They cannot use that much within [`CHECK_INTERVAL`].
+const LOW_BYTES: u64 = 256 << 20;
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The least time between two requests for an empty entry.
+const ENTRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reports to one other member. Runs until cancelled.
+pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
+    let gauges = &cluster.store.gauges;
+    let mut next_entry_at = Duration::ZERO;
+    loop {
+        let Some(left_bytes) = gauges.left_bytes().filter(|it| *it < LOW_BYTES) else {
+            periodic::next(CHECK_INTERVAL).await;
+            continue;
+        };
+        let answer =
+            ask_with(cluster, other, kind::SPACE, messages::bytes(&SpaceReport { left_bytes }))
+                .await;
+        if let Some(Ok(SpaceAnswer { has_refused: true })) = answer.as_deref().map(messages::read) {
+            gauges.note_refusal();
+            // Only a checkpoint frees the log, and while all puts are refused, there may be no entry to name one by.
+            if since_boot() >= next_entry_at {
+                next_entry_at = since_boot() + ENTRY_INTERVAL;
+                drop(tokio::time::timeout(REPORT_LIFE / 2, cluster.ask_for_entry()).await);
+            }
+        }
+        periodic::next(REPORT_INTERVAL).await;
+    }
+}
+
+impl Cluster {
+    pub(in crate::cluster) fn answer_space_report(
+        &self,
+        sender: u64,
+        report: SpaceReport,
+    ) -> SpaceAnswer {
+        let mut reports = self.space_reports.lock();
+        let (own, now) = (self.member(), since_boot());
+        reports.note(sender, report.left_bytes, now);
+        let voters = self.roster_in_force().voters;
+        let left_bytes = voters.iter().filter_map(|it| reports.left_at_quorum(it, own, now)).min();
+        let allowance = self.store.gauges.quorum_allowance();
+        allowance.set(left_bytes, REPORT_LIFE);
+        SpaceAnswer { has_refused: allowance.has_refused() }
+    }
+}

@@ -1,0 +1,340 @@
+//! The periodic work of a member.
+//!
+//! At every tick, it updates its disk health and its lease. The leader also sends heartbeats and
+//! proposes changes in the members' liveness. A follower starts an election if the leader is
+//! unresponsive.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::cluster::shared::REMOVED;
+use beanpole_coordination::disk_health::{DiskHealth, DiskWatch};
+use beanpole_coordination::failure_detector::{Liveness, Verdict};
+use beanpole_coordination::leadership::Leader;
+use beanpole_coordination::lease::{LeaseState, TICK, ticks};
+use beanpole_link::Purpose;
+use beanpole_planted::{self as planted, Bug};
+use beanpole_queue::{Incarnation, MemberId, Part};
+use beanpole_system::{periodic, task};
+
+/// The minimum interval between leadership transfers that a slow disk triggers.
+const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
+
+/// The interval, in ticks, for comparing digests and resuming interrupted membership changes.
+const CHECK_TICKS: u64 = 50;
+
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
+    let mut interval = periodic::interval(TICK);
+    let disk = DiskWatch::new(&cluster.timing);
+    let mut ticker = Ticker {
+        cluster,
+        was_leader: false,
+        disk,
+        handed_over_at: 0,
+        has_logged_difference: false,
+    };
+    loop {
+        let due = interval.tick().await;
+        ticker.tick(due.elapsed()).await;
+    }
+}
+
+/// Revalidates a suspect lease: waits until everything committed is applied, and then releases the
+/// held replies. Runs until cancelled.
+pub(in crate::cluster) async fn catch_up(cluster: Arc<Cluster>) {
+    let read_index = cluster.read_index();
+    loop {
+        cluster.want_catch_up.notified().await;
+        let asked = cluster.lease.tick();
+        let index = crate::reads::confirmed(&read_index).await;
+        cluster.replica.applied_to(index).await;
+        cluster.lease.caught_up(asked);
+        cluster.host.speak_again();
+    }
+}
+
+struct Ticker {
+    cluster: Arc<Cluster>,
+    was_leader: bool,
+    disk: DiskWatch,
+    /// The tick of the last leadership transfer that a slow disk triggered.
+    handed_over_at: u64,
+    has_logged_difference: bool,
+}
+
+impl Ticker {
+    async fn tick(&mut self, delay: Duration) {
+        let cluster = Arc::clone(&self.cluster);
+        cluster.lease.advance();
+        let tick = cluster.lease.tick();
+        cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
+        let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
+        self.disk.allow_for(cluster.log.unsynced_large_bytes());
+        let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
+        *cluster.disk_health.lock() = health;
+        cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
+        // Verifying and loading a snapshot is one long request, during which no chunk reports
+        // progress.
+        if cluster.receiver.try_lock().is_err() {
+            cluster.lease.note_snapshot();
+        }
+        cluster.reachability.tick(tick);
+        cluster.applied_indexes.push(cluster.replica.applied_index());
+        let leads = cluster.leads();
+        if leads && !self.was_leader {
+            cluster.failure_detector.begin_term(tick);
+            cluster.reachability.reset();
+        }
+        self.was_leader = leads;
+        if cluster.meets_others() {
+            cluster.leadership.observe(tick, cluster.heard_leader(tick));
+        }
+        if tick.is_multiple_of(CHECK_TICKS) {
+            cluster.update_certificate_host();
+        }
+        match leads {
+            true => self.lead(tick).await,
+            false => self.follow(tick).await,
+        }
+    }
+
+    async fn lead(&mut self, tick: u64) {
+        let cluster = Arc::clone(&self.cluster);
+        if tick >= cluster.heartbeat_tick.load(Ordering::Relaxed) + ticks(cluster.timing.heartbeat)
+        {
+            cluster.heartbeat_tick.store(tick, Ordering::Relaxed);
+            // An error means that openraft has ended, which `Node::failed` notices.
+            cluster.raft.trigger().heartbeat().await.ok();
+        }
+        // Logical time does not advance before this leader has taken over, or while it has no
+        // quorum.
+        if !cluster.leads_a_majority() || !cluster.inbox.is_open() {
+            return;
+        }
+        cluster.clock.remember();
+        if cluster.lease.renew(tick) {
+            cluster.want_catch_up.notify_one();
+        }
+        cluster.replica.memory().set_pressed(cluster.failure_detector.has_memory_full(tick));
+        // If the inbox is full, a later tick proposes the record again.
+        let propose = |record: Part| {
+            let is_accepted = cluster.inbox.push_own(record);
+            cluster.outbox.wake();
+            is_accepted
+        };
+        for record in cluster.missing_records(tick) {
+            propose(record);
+        }
+        cluster.crowding.restart_leases_if_due(|| cluster.lease_restart().is_none_or(propose));
+        if tick.is_multiple_of(CHECK_TICKS) {
+            self.compare_digests();
+            let cluster = Arc::clone(&cluster);
+            drop(task::spawn(async move {
+                cluster.correct_address().await;
+                cluster.finish_left_over().await;
+            }));
+        }
+        let is_slow = *cluster.disk_health.lock() >= DiskHealth::Slow;
+        let is_due = is_slow && tick - self.handed_over_at >= ticks(HAND_OVER_PAUSE);
+        if is_due && cluster.hand_over_for_disk().await {
+            self.handed_over_at = tick;
+        }
+    }
+
+    async fn follow(&mut self, tick: u64) {
+        let cluster = &self.cluster;
+        if cluster.is_removed(cluster.incarnation.member()) {
+            cluster.fail(REMOVED);
+        }
+        let (term, leader, votes) = cluster.with_metrics(|metrics| {
+            let votes = metrics.membership_config.voter_ids().any(|id| id == cluster.member());
+            (metrics.current_term, metrics.current_leader, votes)
+        });
+        // Campaigning while a vote is being persisted would disrupt the election that the vote is
+        // for.
+        let may_ask = votes && cluster.voting.try_write().is_ok() && !planted::is(Bug::NoElections);
+        if may_ask && cluster.elections.is_due(tick, term, leader) {
+            // openraft delays the campaign until the others may vote. Use that time to connect to
+            // them.
+            for (member, address) in cluster.others() {
+                cluster.links.open(member, &address, Purpose::Heartbeat);
+            }
+            cluster.raft.trigger().elect(true).await.ok();
+        }
+    }
+
+    /// Compares this leader's digest with those of the other members, and exits if a majority
+    /// agrees on a different one. A follower that has diverged is told in the response to its next
+    /// ping.
+    fn compare_digests(&mut self) {
+        let cluster = &self.cluster;
+        let own = |index| cluster.replica.digest_at(index);
+        let verdicts = cluster.failure_detector.verdicts(own);
+        let differing: Vec<u64> =
+            verdicts.iter().filter(|it| !it.agrees).map(|it| it.member).collect();
+        if differing.is_empty() {
+            return;
+        }
+        if !std::mem::replace(&mut self.has_logged_difference, true) {
+            tracing::error!(target: "beanpole", ?differing, "the members' states have diverged");
+        }
+        if cluster.failure_detector.agreeing_against(&differing, own) >= cluster.agreement_needed()
+        {
+            cluster.fail(
+                "this member's state differs from that of two others, which agree: keep its data \
+                 directory, report this, and replace the member",
+            );
+        }
+    }
+}
+
+impl Cluster {
+    /// The leader that is known to be alive at `tick`: this member if it has a quorum, or another
+    /// that has responded recently.
+    fn heard_leader(&self, tick: u64) -> Option<Leader> {
+        let (leader, term) =
+            self.with_metrics(|metrics| (metrics.current_leader, metrics.current_term));
+        let member = leader?;
+        let is_heard = match member == self.member() {
+            true => self.leads_a_majority(),
+            false => self.elections.is_heard(tick),
+        };
+        is_heard.then_some(Leader { member, term })
+    }
+
+    /// Transfers leadership because this member's disk is stalled. The others can commit without
+    /// it, but its own clients' ops would wait. Returns false if no follower has synced more of the
+    /// log.
+    async fn hand_over_for_disk(&self) -> bool {
+        let furthest = self.furthest_follower();
+        let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
+            return false;
+        };
+        tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
+        self.raft.trigger().transfer_leader(to).await.ok();
+        true
+    }
+
+    /// The record that restarts the leases of all sessions, if any has one. Below level 5, the only such record also skips
+    /// waiters for a moment, which is better than losing sessions.
+    fn lease_restart(&self) -> Option<Part> {
+        self.replica.with_state(|state| {
+            let is_known = state.queue.level() >= Part::LockedOut.level();
+            let record = if is_known { Part::LockedOut } else { Part::Returned };
+            state.queue.has_leased_sessions().then_some(record)
+        })
+    }
+
+    /// The records to propose so that the log reflects the current liveness and membership of each
+    /// member.
+    fn missing_records(&self, tick: u64) -> Vec<Part> {
+        let members_now: Vec<u64> = self.with_metrics(|metrics| {
+            let committed = metrics.committed_membership_config.nodes();
+            let effective = metrics.membership_config.nodes();
+            committed.chain(effective).map(|(id, _)| *id).collect()
+        });
+        // A leader's first entry opens its own incarnation, so no further record about it is
+        // needed.
+        self.failure_detector.heard(self.member(), Incarnation::default(), tick);
+        self.replica.with_state(|state| {
+            let record = |member: MemberId| {
+                let liveness = match member.0 == self.member() {
+                    true => Liveness::Alive,
+                    false => self.failure_detector.liveness(member.0, &self.reachability, tick),
+                };
+                self.failure_detector.missing_record(
+                    member,
+                    &state.queue,
+                    liveness,
+                    &members_now,
+                    tick,
+                )
+            };
+            let end_of_overruns = |member: MemberId| {
+                let is_due = tick.is_multiple_of(CHECK_TICKS)
+                    && members_now.contains(&member.0)
+                    && self.failure_detector.has_lost_workers(member.0, tick);
+                is_due.then(|| state.queue.end_of_overruns_at(member)).flatten()
+            };
+            state
+                .queue
+                .members()
+                .filter_map(|it| record(it).or_else(|| end_of_overruns(it)))
+                .collect()
+        })
+    }
+
+    /// The live voter with the highest match index, other than this member, and that index.
+    pub(in crate::cluster) fn furthest_follower(&self) -> Option<(u64, u64)> {
+        let tick = self.lease.tick();
+        let is_heard = |member: u64| {
+            self.failure_detector.liveness(member, &self.reachability, tick) == Liveness::Alive
+        };
+        self.with_metrics(|metrics| {
+            let replication = metrics.replication.as_ref()?;
+            let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
+            let others = replication.iter().filter(|(member, _)| {
+                **member != self.member() && voters.contains(member) && is_heard(**member)
+            });
+            others
+                .filter_map(|(member, at)| Some((*member, at.as_ref()?.index)))
+                .max_by_key(|(_, index)| *index)
+        })
+    }
+
+    /// Has this member's certificate validated against its address in the membership, which is the
+    /// one that peers connect to.
+    fn update_certificate_host(&self) {
+        let Some(tls) = self.identity.encryption.offered() else { return };
+        let node = self.with_metrics(|it| it.membership_config.get_node(&self.member()).cloned());
+        if let Some(node) = node.filter(|node| !node.addr.is_empty()) {
+            tls.set_member_address(&node.addr);
+        }
+    }
+
+    /// Writes this member's configured address to the membership, where peers will look it up. Does
+    /// so only if none is recorded yet, or if it has changed and this is the only member.
+    pub(in crate::cluster) async fn correct_address(&self) {
+        let Some(address) = &self.address else { return };
+        let is_wrong = self.with_metrics(|metrics| {
+            let membership = &metrics.membership_config;
+            let is_alone = membership.nodes().count() == 1;
+            let known = membership.get_node(&self.member()).map(|node| &node.addr);
+            known.is_some_and(|known| known != address && (is_alone || known.is_empty()))
+        });
+        if !is_wrong {
+            return;
+        }
+        let node = openraft::BasicNode::new(address);
+        let change = openraft::ChangeMembers::SetNodes([(self.member(), node)].into());
+        if let Err(error) = self.raft.change_membership(change, true).await {
+            tracing::warn!(%error, "cannot update this member's address yet");
+        }
+    }
+
+    /// How many members must agree on a digest before one that differs counts as diverged: a
+    /// majority, and at least two.
+    fn agreement_needed(&self) -> usize {
+        let voters = self.with_metrics(|metrics| metrics.membership_config.voter_ids().count());
+        (voters / 2 + 1).max(2)
+    }
+
+    /// True if the digest of `member` differs from this leader's, and enough others agree with the
+    /// leader. They must have applied at least as much as `member`, because the divergence may
+    /// begin only at that entry.
+    pub(in crate::cluster) fn has_wrong_state(&self, member: u64) -> bool {
+        let own = |index| self.replica.digest_at(index);
+        let Some(odd) = self.failure_detector.verdict(member, own).filter(|it| !it.agrees) else {
+            return false;
+        };
+        let tick = self.lease.tick();
+        let is_heard = |other: u64| {
+            self.failure_detector.liveness(other, &self.reachability, tick) == Liveness::Alive
+        };
+        let verdicts = self.failure_detector.verdicts(own);
+        let confirms = |it: &&Verdict| it.agrees && it.index >= odd.index && is_heard(it.member);
+        1 + verdicts.iter().filter(confirms).count() >= self.agreement_needed()
+    }
+}

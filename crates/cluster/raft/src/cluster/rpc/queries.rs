@@ -1,0 +1,192 @@
+//! One-off requests to other members: ReadIndex, the logical time, and operators' requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::time::timeout;
+
+use super::messages::{self, ClockMessage, ReadIndexMessage, TermClockMessage, kind};
+use crate::cluster::Cluster;
+use crate::proposer::Estimates;
+use crate::reads::{ReadIndex, confirmed_for};
+use beanpole_coordination::early::Scope;
+use beanpole_link::{Caller, Frame, Purpose};
+use beanpole_protocol::admin::{Reply, Request};
+use beanpole_queue::LogicalTime;
+
+/// Gets the read index from the leader, which may be this member. `None` if the request fails.
+async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
+    let term = cluster.with_metrics(|metrics| metrics.current_term);
+    let Some((leader, address)) = cluster.other_leader() else {
+        return cluster.own_read_index(scope).await.map(|answer| answer.index);
+    };
+    let answer = tokio::select! {
+        answer = ask_with(cluster, (leader, &address), kind::READ_INDEX, messages::bytes(&scope)) => answer?,
+        () = cluster.leader_changed(leader) => return None,
+    };
+    let answer: ReadIndexMessage = messages::read(&answer).ok()?;
+    cluster.clock.follow_in(term, answer.now);
+    Some(answer.index)
+}
+
+/// A member's clock, with its term if it reports one.
+type Reading = (Option<u64>, ClockMessage);
+
+/// Estimates the logical time from all members' clocks.
+async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
+    let limit = cluster.timing.answer_limit();
+    let asked = cluster.others().into_iter().map(|(member, address)| {
+        let cluster = Arc::clone(&cluster);
+        async move { timeout(limit, ask_clock(&cluster, (member, &address))).await.ok()? }
+    });
+    let readings: Vec<Reading> =
+        futures_util::future::join_all(asked).await.into_iter().flatten().collect();
+    let (clock, known) = (&cluster.clock, known_time(&readings, cluster.replica.timer_term()));
+    known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
+}
+
+/// The latest time of the latest term, if that is at least `term_min`. A deposed leader and its followers can be ahead.
+/// The time of release 0.3.0 always counts: it has no term, and such a member would return to it as the leader.
+fn known_time(readings: &[Reading], term_min: u64) -> Option<LogicalTime> {
+    let running = || readings.iter().filter(|(_, clock)| clock.is_running);
+    let latest = running().filter_map(|(term, _)| *term).fold(term_min, u64::max);
+    let current = running().filter(|(term, _)| term.is_none_or(|it| it == latest));
+    current.map(|(_, clock)| clock.now).max()
+}
+
+/// The earliest of the others' estimates and this member's `own`. `None` if no other member has one.
+fn estimated_time(readings: &[Reading], own: LogicalTime) -> Option<LogicalTime> {
+    let estimates = readings.iter().filter(|(_, clock)| !clock.is_running);
+    estimates.map(|(_, clock)| clock.now.min(own)).min()
+}
+
+async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<Reading> {
+    if let Some(answer) = ask(cluster, other, kind::TERM_CLOCK).await {
+        let TermClockMessage { term, clock } = messages::read(&answer).ok()?;
+        return Some((Some(term), clock));
+    }
+    Some((None, messages::read(&ask(cluster, other, kind::CLOCK).await?).ok()?))
+}
+
+/// Sends a request without a body over a pooled link, so the peer must be able to respond
+/// immediately. `None` if it refuses or times out.
+pub(in crate::cluster) async fn ask(
+    cluster: &Cluster,
+    other: (u64, &str),
+    kind: u8,
+) -> Option<bytes::Bytes> {
+    ask_with(cluster, other, kind, Vec::new()).await
+}
+
+pub(in crate::cluster) async fn ask_with(
+    cluster: &Cluster,
+    other: (u64, &str),
+    kind: u8,
+    body: Vec<u8>,
+) -> Option<bytes::Bytes> {
+    let asked = cluster.links.ask(other, Purpose::Control, kind, body);
+    let answer = timeout(cluster.timing.answer_limit(), asked).await.ok()??;
+    (answer.kind == kind).then_some(answer.body)
+}
+
+/// Sends a potentially slow request over a dedicated link. The response may be `REFUSED`.
+pub(in crate::cluster) async fn ask_frame(
+    cluster: &Cluster,
+    (member, address): (u64, &str),
+    kind: u8,
+    body: &[u8],
+    limit: Duration,
+) -> Option<Frame> {
+    let dialled = cluster.dial(member, address, Purpose::Control).await;
+    Caller::new(dialled.ok()?).call(kind, body, limit).await.ok()
+}
+
+impl Cluster {
+    pub(crate) fn read_index(self: &Arc<Self>) -> ReadIndex {
+        let cluster = Arc::clone(self);
+        Arc::new(move |scope| {
+            let cluster = Arc::clone(&cluster);
+            async move { read_index(&cluster, scope).await }.boxed()
+        })
+    }
+
+    /// The read barrier for an operator's request: waits until all acknowledged changes, and the
+    /// early ops of `scope`, are applied. Without a quorum it gives up, and the operator sees the
+    /// local state.
+    pub(in crate::cluster) async fn observe(self: &Arc<Self>, scope: Scope) {
+        let observed = async {
+            self.outbox.until_sequenced().await;
+            self.replica.applied_to(confirmed_for(&self.read_index(), scope).await).await;
+        };
+        if self.lease.keeps_up() {
+            drop(timeout(self.timing.answer_limit(), observed).await);
+        }
+    }
+
+    /// The callback with which a new leader estimates the logical time, if its own is unknown or outdated.
+    pub(crate) fn estimates(self: &Arc<Self>) -> Estimates {
+        let cluster = Arc::clone(self);
+        Arc::new(move || estimate(Arc::clone(&cluster)).boxed())
+    }
+
+    /// Tells the leader that this member is shutting down, so that its clients' reserved jobs are
+    /// released immediately.
+    pub(crate) async fn say_goodbye(&self) {
+        let Some((leader, address)) = self.other_leader() else { return };
+        ask(self, (leader, &address), kind::GOODBYE).await;
+    }
+}
+
+/// Sends a quick admin request over a pooled link. `None` if there is no answer in time.
+pub(in crate::cluster) async fn ask_admin(
+    cluster: &Cluster,
+    member: (u64, &str),
+    request: &Request,
+) -> Option<Reply> {
+    const LIMIT: Duration = Duration::from_secs(1);
+    let asked = cluster.links.ask(
+        member,
+        Purpose::Control,
+        kind::ADMIN,
+        beanpole_json::encode_request(request).ok()?,
+    );
+    let answer =
+        tokio::time::timeout(LIMIT, asked).await.ok()?.filter(|it| it.kind == kind::ADMIN)?;
+    beanpole_json::decode_reply(&answer.body).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(term: Option<u64>, now: u64, is_running: bool) -> Reading {
+        (term, ClockMessage { now: LogicalTime(now), is_running })
+    }
+
+    #[test]
+    fn a_new_leader_ignores_the_time_of_a_deposed_one() {
+        let known = |readings: &[Reading]| known_time(readings, 2).map(|it| it.0);
+        let [deposed, behind, current] =
+            [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(Some(term), now, true));
+        assert_eq!(known(&[deposed, behind, current, reading(Some(0), 5, false)]), Some(391));
+        assert_eq!(known(&[current, reading(Some(3), 385, true)]), Some(385));
+        assert_eq!(known(&[deposed, deposed]), None);
+        assert_eq!(known(&[deposed, behind, reading(None, 390, true)]), Some(390));
+    }
+
+    #[test]
+    fn the_earliest_estimate_counts() {
+        let estimated =
+            |readings: &[Reading]| estimated_time(readings, LogicalTime(700)).map(|it| it.0);
+        assert_eq!(
+            estimated(&[reading(Some(0), 900, false), reading(None, 600, false)]),
+            Some(600)
+        );
+        assert_eq!(
+            estimated(&[reading(Some(0), 900, false), reading(Some(1), 5, true)]),
+            Some(700)
+        );
+        assert_eq!(estimated(&[reading(Some(1), 5, true)]), None);
+    }
+}

@@ -1,0 +1,221 @@
+//! [`Cluster`]: the state that a member's tasks share, and lookups of the leader and the
+//! membership.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{Instant as _, Raft};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::super::log_store::LogStore;
+use super::super::replica::Replica;
+use super::super::roles::Roles;
+use super::super::session_host::SessionHost;
+use super::super::state_machine::StateMachine;
+use super::super::types::{Metrics, TypeConfig, leading};
+use super::delegate::Delegate;
+use super::known_findings::KnownFindings;
+use super::repair_state::RepairState;
+use beanpole_coordination::applied_indexes::AppliedIndexes;
+use beanpole_coordination::clock::LogicalClock;
+use beanpole_coordination::crowding::Crowding;
+use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::elections::Elections;
+use beanpole_coordination::failure_detector::FailureDetector;
+use beanpole_coordination::inbox::Inbox;
+use beanpole_coordination::incarnation::OwnIncarnation;
+use beanpole_coordination::leadership::Leadership;
+use beanpole_coordination::lease::Lease;
+use beanpole_coordination::outbox::Outbox;
+use beanpole_coordination::quorum_space::SpaceReports;
+use beanpole_coordination::reachability::Reachability;
+use beanpole_coordination::rollbacks::Rollbacks;
+use beanpole_coordination::timing::Timing;
+use beanpole_coordination::versions::MemberInfo;
+use beanpole_datadir::Store;
+use beanpole_datadir::snapshot::Receiver;
+use beanpole_link::{DialError, Link, LinkPool, LocalIdentity, Purpose};
+use beanpole_protocol::admin::Setup;
+use beanpole_queue::MemberId;
+use beanpole_system::throttle::Throttle;
+
+/// The reason that a removed member gives when it exits.
+pub(crate) const REMOVED: &str = "this member was removed from its cluster. To reuse the host, empty its data \
+                                  directory, and add it like a new one";
+
+/// One member's view of its cluster, shared by all of its tasks.
+pub(crate) struct Cluster {
+    pub(crate) identity: Arc<LocalIdentity>,
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) host: Arc<dyn SessionHost>,
+    pub(crate) log: LogStore,
+    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) clock: Arc<LogicalClock>,
+    pub(crate) incarnation: Arc<OwnIncarnation>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) crowding: Arc<Crowding>,
+    pub(crate) reachability: Arc<Reachability>,
+    pub(crate) rollbacks: Arc<Rollbacks>,
+    pub(crate) links: LinkPool,
+    pub(crate) timing: Timing,
+    pub(crate) info: MemberInfo,
+    /// The advertised address of the member port; `None` without a `[cluster]` table.
+    pub(crate) address: Option<String>,
+    /// Receives snapshots, and is locked while it handles a chunk. `None` without a data directory.
+    pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) repair: RepairState,
+    pub(crate) space_reports: Mutex<SpaceReports>,
+    pub(crate) known: Mutex<KnownFindings>,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) leadership: Leadership,
+    pub(crate) elections: Elections,
+    /// Read-locked while a vote is being persisted. The ticker needs this because openraft's
+    /// metrics show the old term until then.
+    pub(crate) voting: tokio::sync::RwLock<()>,
+    pub(crate) failure_detector: FailureDetector,
+    pub(crate) applied_indexes: AppliedIndexes,
+    pub(crate) metrics: Mutex<Metrics>,
+    /// The local address of the member port.
+    pub(crate) bound: OnceLock<SocketAddr>,
+    /// For each member, the process id from its last accepted handshake. Used to detect clones.
+    pub(crate) processes: Mutex<BTreeMap<u64, Option<u64>>>,
+    pub(crate) clone_warnings: Throttle,
+    /// The longest downgrade window that the other members have last reported to this leader, seconds.
+    pub(crate) others_window: AtomicU64,
+    /// Notified when this member detects that its own data directory was rolled back.
+    pub(crate) rolled_back: Notify,
+    /// The health of the disk as of the last tick.
+    pub(crate) disk_health: Mutex<DiskHealth>,
+    /// Notified when the lease is suspect, so that this member must catch up before it replies
+    /// again.
+    pub(crate) want_catch_up: Notify,
+    /// The tick of the leader's last heartbeat, which may be the one that confirms a read. A follower has only one in
+    /// flight, so a needless periodic one would delay the next read by up to a round trip.
+    pub(crate) heartbeat_tick: AtomicU64,
+    /// Why the process must exit, once [`Self::fail`] has been called.
+    pub(crate) failure: Mutex<Option<String>>,
+    pub(crate) failed: Notify,
+    /// Serializes membership changes.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Executes operators' changes to tubes and jobs while this member leads.
+    pub(crate) delegate: OnceLock<Weak<dyn Delegate>>,
+}
+
+impl Cluster {
+    /// Opens a dedicated link to another member, which is not pooled.
+    pub(crate) async fn dial(
+        &self,
+        member: u64,
+        address: &str,
+        purpose: Purpose,
+    ) -> Result<Link, DialError> {
+        self.links.dial(member, address, purpose).await
+    }
+
+    pub(crate) fn with_metrics<R>(
+        &self,
+        read: impl FnOnce(&openraft::RaftMetrics<TypeConfig>) -> R,
+    ) -> R {
+        read(&self.metrics.lock().borrow_watched())
+    }
+
+    pub(crate) fn member(&self) -> u64 {
+        self.identity.member
+    }
+
+    /// The leader and its address; `None` if this member leads, or no leader is known.
+    pub(crate) fn other_leader(&self) -> Option<(u64, String)> {
+        self.with_metrics(|metrics| {
+            let leader = metrics.current_leader.filter(|leader| *leader != self.member())?;
+            let node = metrics.membership_config.membership().get_node(&leader)?;
+            Some((leader, node.addr.clone()))
+        })
+    }
+
+    /// Completes when this member learns that `leader` no longer leads.
+    pub(crate) async fn leader_changed(&self, leader: u64) {
+        let mut roles = Roles::of(&self.raft);
+        while self.other_leader().is_some_and(|(now, _)| now == leader) {
+            if roles.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The other members and their addresses.
+    pub(crate) fn others(&self) -> Vec<(u64, String)> {
+        self.with_metrics(|metrics| {
+            let nodes = metrics.membership_config.nodes();
+            let others = nodes.filter(|(member, _)| **member != self.member());
+            others.map(|(member, node)| (*member, node.addr.clone())).collect()
+        })
+    }
+
+    /// The address of `member` in the membership.
+    pub(super) fn address_of(&self, member: u64) -> Option<String> {
+        self.with_metrics(|metrics| Some(metrics.membership_config.get_node(&member)?.addr.clone()))
+    }
+
+    /// True if the locally applied state records the removal of `member`. Removal is permanent.
+    pub(crate) fn is_removed(&self, member: MemberId) -> bool {
+        self.replica
+            .with_state(|state| state.queue.member(member).is_some_and(|status| status.is_removed))
+    }
+
+    /// True if this member has a `[cluster]` table, without which it cannot have peers.
+    pub(crate) fn meets_others(&self) -> bool {
+        self.address.is_some()
+    }
+
+    /// True if this member is the leader, as far as it knows.
+    pub(crate) fn leads(&self) -> bool {
+        leading(&self.raft).is_some()
+    }
+
+    /// True if this member leads, and a quorum has acknowledged it within the election timeout.
+    pub(crate) fn leads_a_majority(&self) -> bool {
+        let Ok(leader) = self.raft.as_leader() else { return false };
+        if !self.leads() {
+            return false;
+        }
+        let alone = self.with_metrics(|metrics| metrics.membership_config.voter_ids().count()) == 1;
+        let acked = leader.last_quorum_acked();
+        alone || acked.is_some_and(|acked| acked.elapsed() < self.timing.election_max)
+    }
+
+    /// Tells the process to exit. Only the first `reason` is kept.
+    pub(crate) fn fail(&self, reason: &str) {
+        self.failure.lock().get_or_insert_with(|| reason.to_owned());
+        self.failed.notify_one();
+    }
+
+    /// Waits until [`Self::fail`] is called, and returns the reason.
+    pub(crate) async fn failed(&self) -> String {
+        loop {
+            if let Some(reason) = self.failure.lock().clone() {
+                return reason;
+            }
+            self.failed.notified().await;
+        }
+    }
+}
+
+impl Cluster {
+    /// `None` in the first moments after a start.
+    pub(super) fn setup(&self) -> Option<Setup> {
+        Some(self.delegate.get()?.upgrade()?.setup())
+    }
+
+    /// The cause and the remedy, for operators.
+    pub(super) fn explain_rollback(&self, member: u64) -> String {
+        let how = self.setup().map(|it| it.how_to_replace(member));
+        let how = how.as_deref().unwrap_or("`beanpole cluster status` on another member says how");
+        format!("{}: {how}", beanpole_coordination::rollbacks::explanation(member))
+    }
+}

@@ -1,0 +1,143 @@
+//! Makes a data directory from a backup.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::error::BackupError;
+use super::note::BackupNote;
+use super::reading::{Source, is_archive, open};
+use super::restored::Restored;
+use crate::progress::Progress;
+use beanpole_coordination::clock::Anchor;
+use beanpole_datadir::{OpenError, codec, found};
+use beanpole_protocol::admin::SealedKeys;
+use beanpole_queue::{CredentialBook, LogicalTime, Record};
+use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_wal::founding::Founding;
+
+/// More hosts than join a fleet between a backup and its restore.
+const HOST_NUMBER_GAP: u32 = 100_000;
+
+/// An open backup, and the new data directory for it. Dropping this removes what it has written there.
+pub struct Restoration {
+    // In this order: no server may start in the directory before an unpacked archive is removed.
+    source: Source,
+    target: Founding,
+}
+
+/// Which credentials a new queue keeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kept {
+    /// The directory has no keys. If it gets some, `cluster create` revokes the hosts.
+    All,
+    /// A member invitation, even a used one, would obtain keys that have been rotated since.
+    Clients,
+    /// An invited token is enough to get a certificate from a new CA.
+    Uninvited,
+}
+
+impl Restoration {
+    /// Opens the backup `from`, and locks the directory `dir`.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`]. The directory is as before.
+    pub fn begin(from: &Path, dir: &Path) -> Result<Self, BackupError> {
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        if !is_archive(from) {
+            // A mistyped path must not leave a new directory behind.
+            BackupNote::read(from)?;
+        }
+        let target = Founding::begin(disk, dir).map_err(OpenError::from)?;
+        // If this process is killed, the next attempt clears `runs`.
+        Ok(Self { source: open(from, &dir.join("runs"))?, target })
+    }
+
+    /// The id of the cluster that was backed up.
+    pub fn cluster(&self) -> &str {
+        &self.source.note.cluster
+    }
+
+    /// The last log entry in the backup.
+    pub fn entry(&self) -> u64 {
+        self.source.note.entry
+    }
+
+    /// The cluster's keys, if the backup has them.
+    pub fn keys(&self) -> Option<&SealedKeys> {
+        self.source.note.keys.as_ref()
+    }
+
+    /// Verifies the backup, and writes its queue.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`]. The directory is as before.
+    pub fn finish(self) -> Result<Restored, BackupError> {
+        self.write(Kept::All)
+    }
+
+    /// Like [`Self::finish`], for a member that gets keys. Without `keeps_hosts`, those are new.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::finish`].
+    pub fn finish_member(self, keeps_hosts: bool) -> Result<Restored, BackupError> {
+        self.write(if keeps_hosts { Kept::Clients } else { Kept::Uninvited })
+    }
+
+    fn write(self, kept: Kept) -> Result<Restored, BackupError> {
+        let _lock = self.target.lock();
+        let Self { source, target } = self;
+        let Source { note, reader, .. } = &source;
+        let backup = reader.check()?;
+        // Delays go on by the wall clock, as while a server is stopped.
+        let anchor = Anchor {
+            boot_id: 0,
+            boot_nanos: 0,
+            wall_nanos: note.now_at_ms.saturating_mul(1_000_000),
+            logical: LogicalTime(note.now_nanos),
+        };
+        let credentials =
+            write_queue(target, &anchor, reader.records(&backup)?, backup.jobs(), kept)?;
+        Ok(Restored { jobs: backup.jobs(), complete_to_ms: note.complete_to_ms, credentials })
+    }
+}
+
+/// Completes a new data directory with `records`, and shows how many of its `jobs` are written. Returns the
+/// credentials to report, including those that end with the old CA.
+pub(super) fn write_queue(
+    target: Founding,
+    anchor: &Anchor,
+    records: impl Iterator<Item = Result<Record, OpenError>>,
+    jobs: u64,
+    kept: Kept,
+) -> Result<CredentialBook, OpenError> {
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
+    let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
+    let mut credentials = CredentialBook::default();
+    let records = records.map(|mut record| {
+        if let Ok(Record::Credentials(book)) = &mut record {
+            credentials = CredentialBook::clone(book);
+            // The new cluster would renew and print the old one's first join token, even if that was revoked later.
+            credentials.entries.retain(|_, it| {
+                !it.invitation()
+                    .is_some_and(|it| it.client.is_none() && (it.is_renewable || kept != Kept::All))
+            });
+            // Otherwise, repeating the revocation of a fleet's host could hit another one that has got its name.
+            credentials.entries.values_mut().for_each(|it| it.skip_hosts(HOST_NUMBER_GAP));
+            let mut valid = credentials.clone();
+            if kept == Kept::Uninvited {
+                valid.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
+            }
+            *book = valid.into();
+        }
+        written += u64::from(matches!(record, Ok(Record::Job(..))));
+        progress.tell(|| format!("{written} of {jobs} jobs written"));
+        record
+    });
+    let result = found(target, &clock, codec::bytes(anchor).into(), records);
+    progress.end();
+    result.map(|()| credentials)
+}

@@ -1,0 +1,288 @@
+//! Configures and starts a server. [`ServerBuilder`] collects the settings, and `check` validates them.
+
+mod check;
+mod error;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use socket2::Socket;
+
+pub use self::error::BuildError;
+use crate::access::Names;
+use crate::error::ServerError;
+use crate::keyring::Keyring;
+use crate::listener::Ports;
+use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
+use crate::server::Server;
+use crate::settings::Settings;
+use beanpole_datadir::Restart;
+use beanpole_declared::Peers;
+use beanpole_raft::SyncPolicy;
+
+/// The settings of a server that has not started yet. See [`Server::builder`].
+///
+/// The setters never fail: [`Self::start`] reports an invalid value.
+#[must_use = "a builder does nothing until it is started"]
+pub struct ServerBuilder {
+    settings: Settings,
+    /// Replaces the address in `settings`, once it is parsed.
+    listen: Option<String>,
+    inherited: Option<Socket>,
+    machine: Machine,
+}
+
+/// A server whose ports are bound, but which has not touched its data directory. See [`ServerBuilder::bind`].
+#[must_use = "the server does not run until it is spawned"]
+pub struct BoundServer {
+    settings: Settings,
+    machine: Machine,
+    ports: Ports,
+}
+
+impl Server {
+    /// A builder for a single server that keeps its jobs in memory and listens on `127.0.0.1:11300`. Its other defaults
+    /// are those of the `beanpole` program.
+    pub fn builder() -> ServerBuilder {
+        let (settings, machine) = Default::default();
+        ServerBuilder { settings, listen: None, inherited: None, machine }
+    }
+
+    /// Starts a server like [`BoundServer::spawn`], but checks neither the options nor the runtime, which must have a
+    /// single thread. Prefer [`Self::builder`].
+    pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
+        BoundServer { settings: options.into(), machine, ports }.spawn()
+    }
+
+    /// [`Self::start`] with [`ServerBuilder::restart`]. The simulation needs options that a builder refuses.
+    #[cfg(beanpole_sim)]
+    pub fn start_with(
+        options: Options,
+        machine: Machine,
+        ports: Ports,
+        restart: Option<Arc<dyn Restart>>,
+    ) -> Self {
+        BoundServer { settings: Settings { restart, ..options.into() }, machine, ports }.spawn()
+    }
+}
+
+impl ServerBuilder {
+    /// Listens for clients on `HOST:PORT` or `unix:PATH`. With port 0 the system chooses one, which
+    /// [`Server::client_address`] returns. Default: `127.0.0.1:11300`.
+    ///
+    /// Like beanstalkd, the server replaces an existing Unix socket, even if another server listens on it.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen = Some(address.into());
+        self
+    }
+
+    /// Like [`Self::listen`], for an address that is already parsed.
+    pub fn listen_address(mut self, address: Address) -> Self {
+        (self.settings.listen, self.listen) = (address, None);
+        self
+    }
+
+    /// Accepts clients on a socket that is already listening, such as a service manager's, instead of binding one.
+    pub fn inherited_socket(mut self, socket: Socket) -> Self {
+        self.inherited = Some(socket);
+        self
+    }
+
+    /// Stores jobs in this directory, which is created if necessary. Default: jobs are in memory only, and are lost
+    /// when the server stops.
+    pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.settings.data_dir = Some(dir.into());
+        self
+    }
+
+    /// Whether to refuse an empty data directory, such as a volume that is not mounted. Default: false.
+    pub fn must_exist(mut self, must_exist: bool) -> Self {
+        self.settings.must_exist = must_exist;
+        self
+    }
+
+    /// When the log in the data directory is fsynced. Default: [`SyncPolicy::Always`], which is before each reply. With
+    /// any other policy, a power failure can lose acknowledged jobs.
+    pub fn sync(mut self, policy: SyncPolicy) -> Self {
+        self.settings.sync = policy;
+        self
+    }
+
+    /// The memory budget, bytes, at least 96 MiB. Default: 25% of the machine's memory or 60% of the cgroup limit,
+    /// whichever is less; without a data directory, 75% of the lesser of both.
+    ///
+    /// The default assumes that the server has the process to itself.
+    pub fn memory(mut self, bytes: u64) -> Self {
+        self.settings.memory = Some(bytes);
+        self
+    }
+
+    /// The part of the memory budget for the records of finished jobs, bytes. 0 turns them off. The default, `None`, is about 2 %.
+    pub fn finished_memory(mut self, bytes: Option<u64>) -> Self {
+        self.settings.finished_memory = bytes;
+        self
+    }
+
+    /// The maximum size of a job body, bytes: at most 64 MiB, and 1/32 of the memory budget. Default: 65,535.
+    pub fn job_size_max(mut self, bytes: u32) -> Self {
+        self.settings.job_size_max = bytes;
+        self
+    }
+
+    /// The maximum size of a log segment, bytes, at least 1 MiB. Default: 64 MiB.
+    pub fn segment_size_max(mut self, bytes: u64) -> Self {
+        self.settings.segment_size_max = bytes;
+        self
+    }
+
+    /// What `stats` reports as `binlog-max-size`, bytes. Default: [`Self::segment_size_max`].
+    pub fn segment_size_reported(mut self, bytes: u64) -> Self {
+        self.settings.segment_size_reported = Some(bytes);
+        self
+    }
+
+    /// Refuses puts when the free disk space, excluding the checkpoint reserve, is below this many bytes. The minimum
+    /// and default is 8 MiB.
+    pub fn disk_free_min(mut self, bytes: u64) -> Self {
+        self.settings.disk_free_min = bytes;
+        self
+    }
+
+    /// Writes a checkpoint when the log has grown by this many bytes, at least 1 MiB, and is 8 times as large as the
+    /// last checkpoint. Default: 256 MiB.
+    pub fn checkpoint_log_min(mut self, bytes: u64) -> Self {
+        self.settings.checkpoints.log_bytes_min = bytes;
+        self
+    }
+
+    /// Writes a checkpoint after this many ops at the latest, at least 1,000. Default: 3 million.
+    pub fn checkpoint_ops_max(mut self, ops: u64) -> Self {
+        self.settings.checkpoints.replay_ops_max = ops;
+        self
+    }
+
+    /// Whether statistics quote names like beanstalkd 1.13, or do not, like 1.12. Default: true.
+    pub fn quotes_names(mut self, quotes: bool) -> Self {
+        self.settings.quotes_names = quotes;
+        self
+    }
+
+    /// Whether the server posts its metrics on [`Server::board`] every second. Default: false.
+    pub fn posts_metrics(mut self, posts: bool) -> Self {
+        self.settings.posts_metrics = posts;
+        self
+    }
+
+    /// How many file descriptors clients must leave for the rest of the process. Default: 0.
+    pub fn other_files(mut self, count: u64) -> Self {
+        self.settings.other_files = count;
+        self
+    }
+
+    /// Enables TLS. Default: nothing is encrypted.
+    pub fn tls(mut self, tls: impl Into<Option<TlsConfig>>) -> Self {
+        self.settings.tls = tls.into();
+        self
+    }
+
+    /// Enforces these tokens and permissions. Default: every client may do everything.
+    pub fn tokens(mut self, names: impl Into<Option<Arc<Names>>>) -> Self {
+        self.settings.names = names.into();
+        self
+    }
+
+    /// Lets this member invite hosts and renew their certificates. Default: it cannot.
+    pub fn enrolment(mut self, enrolment: impl Into<Option<Arc<Enrolment>>>) -> Self {
+        self.settings.enrolment = enrolment.into();
+        self
+    }
+
+    /// Lets `beanpole cluster rotate` replace this member's keys. It takes the place of [`Self::enrolment`].
+    /// Default: the keys are fixed.
+    pub fn keyring(mut self, keyring: Option<Arc<dyn Keyring>>) -> Self {
+        self.settings.keyring = keyring;
+        self
+    }
+
+    /// Makes the server a member of a cluster, which needs a data directory and [`SyncPolicy::Always`]. With an empty
+    /// directory, it waits until it is told to create a cluster or is added to one. Default: a single server.
+    pub fn cluster(mut self, cluster: impl Into<Option<ClusterConfig>>) -> Self {
+        self.settings.cluster = cluster.into();
+        self
+    }
+
+    /// Makes a member follow a declaration. [`Peers::bootstrap`] must have prepared its data directory. Default: only
+    /// operators change the membership.
+    pub fn peers(mut self, peers: impl Into<Option<Arc<Peers>>>) -> Self {
+        self.settings.peers = peers.into();
+        self
+    }
+
+    /// Lets a member repair damaged files with another member's, for which it restarts the whole process. Default: it
+    /// only reports them.
+    pub fn restart(mut self, restart: Option<Arc<dyn Restart>>) -> Self {
+        self.settings.restart = restart;
+        self
+    }
+
+    /// Replaces the disk and the clock. Default: those of this machine.
+    pub fn machine(mut self, machine: Machine) -> Self {
+        self.machine = machine;
+        self
+    }
+
+    /// Starts the server in the current runtime, and waits until it accepts clients. Opening the data directory blocks
+    /// the runtime's thread. If this future is dropped, the server stops.
+    ///
+    /// A member of a cluster cannot accept clients without a quorum. So for a member this returns as soon as it
+    /// answers its [`Server::administrator`], and [`Server::until_ready`] waits for the rest.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::bind`], and [`BuildError::Server`] if the data directory cannot be opened.
+    ///
+    /// # Panics
+    ///
+    /// tokio panics if the runtime was built without I/O or timers.
+    pub async fn start(self) -> Result<Server, BuildError> {
+        let is_member = self.settings.cluster.is_some();
+        let mut server = self.bind().await?.spawn();
+        match is_member {
+            true => server.until_administrable().await?,
+            false => server.until_ready().await?,
+        }
+        Ok(server)
+    }
+
+    /// The first half of [`Self::start`]: checks the settings and binds the ports. A process can then drop its
+    /// privileges before it calls [`BoundServer::spawn`].
+    ///
+    /// # Errors
+    ///
+    /// The runtime has several threads, a setting is invalid, or an address cannot be bound. With a Unix socket, also
+    /// if the data directory is in use or cannot be opened.
+    pub async fn bind(self) -> Result<BoundServer, BuildError> {
+        let Self { mut settings, listen, inherited, machine } = self;
+        check::runtime()?;
+        if let Some(text) = listen {
+            settings.listen = check::client_address(&text)?;
+        }
+        check::settings(&settings)?;
+        let ports = Ports::bind_with(&settings, inherited).await.map_err(ServerError::from)?;
+        Ok(BoundServer { settings, machine, ports })
+    }
+}
+
+impl BoundServer {
+    /// Starts the server as a task of the current runtime, which must be the one that bound it, and returns at once.
+    /// [`Server::until_ready`] reports whether the start succeeds.
+    ///
+    /// # Panics
+    ///
+    /// If it is called outside a tokio runtime.
+    pub fn spawn(self) -> Server {
+        Server::spawn(self.settings, self.machine, self.ports)
+    }
+}

@@ -1,0 +1,13 @@
+//! Lets the log use what the format of the directory allows.
+
+use beanpole_wal::wal::Wal;
+
+/// The first format whose log has padding records, which overlapping writes need.
+const OVERLAPPING_WRITES: u32 = 4;
+
+/// To be called when the directory durably has `format`.
+pub(crate) fn follow_format(wal: &Wal, format: u32) {
+    if format >= OVERLAPPING_WRITES {
+        wal.allow_overlap();
+    }
+}

@@ -1,0 +1,281 @@
+//! Finds damage before a job is needed: rereads all checkpoints, run files and the log once a day, and suspects at once.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use crate::cold::ColdRuns;
+use crate::damage::{Damage, DataFile, DataFiles, Remedy, STEP_BYTES, Use};
+use crate::listed::ListedRuns;
+use crate::state::SharedState;
+use beanpole_cold::RunUid;
+use beanpole_system::chain::Chain;
+use beanpole_system::{offload, periodic};
+use beanpole_wal::error::StorageError;
+use beanpole_wal::wal::Segments;
+
+const FILE: &str = "scrub";
+
+/// The time from the beginning of one pass to that of the next.
+const PASS_INTERVAL: Duration = Duration::from_hours(24);
+
+/// How often the wall clock is compared with that, because it can be set.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A pass reads this many bytes per second, or as many more as it needs to end within [`PASS_DURATION_MAX`].
+const RATE_MIN: u64 = 2 << 20;
+const PASS_DURATION_MAX: Duration = Duration::from_hours(12);
+
+/// The pause between two steps in a suspect, for which somebody is waiting.
+const SUSPECT_PAUSE: Duration = Duration::from_millis(1);
+
+/// The suspects that were read are forgotten when there was no other for this long.
+const TRUST: Duration = Duration::from_secs(60);
+
+/// The time between two checks whether a damaged file is still needed.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time between two checks whether all files of the log exist and have their lengths.
+const LISTING_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Clone)]
+pub(crate) struct Scrubber {
+    pub(crate) damage: Arc<Damage>,
+    pub(crate) state: Arc<SharedState>,
+    pub(crate) cold: ColdRuns,
+    pub(crate) listed: ListedRuns,
+    pub(crate) segments: Segments,
+}
+
+/// The progress of the last pass, which a restart continues. These are the contents of the file, by position.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Pass {
+    /// Seconds since 1970.
+    began: u64,
+    /// The last file that it has read.
+    last: Option<DataFile>,
+    is_complete: bool,
+}
+
+impl Scrubber {
+    /// Runs for as long as it is polled.
+    pub(crate) async fn run(self) {
+        tokio::join!(
+            self.check_suspects(),
+            self.check_daily(),
+            self.find_lost_segments(),
+            self.review()
+        );
+    }
+
+    async fn check_suspects(&self) {
+        let suspects = &self.damage.suspects;
+        // An operator may have put a good copy in its place.
+        self.damage.damaged().into_keys().for_each(|file| suspects.add(file));
+        // The start has fallen back from these.
+        let chosen = self.newest_checkpoint();
+        let checkpoints = self.blocking(|it| it.damage.files.list("checkpoints")).await;
+        checkpoints
+            .into_iter()
+            .flatten()
+            .filter(|it| Some(*it) > chosen)
+            .for_each(|it| suspects.add(it));
+        loop {
+            while let Some(file) = suspects.next() {
+                self.check(file, SUSPECT_PAUSE).await;
+                suspects.finish(file);
+            }
+            if timeout(TRUST, suspects.added.notified()).await.is_err() {
+                suspects.forget_checked();
+                suspects.added.notified().await;
+            }
+        }
+    }
+
+    async fn check_daily(&self) {
+        let mut last: Option<Pass> = self.blocking(|it| it.damage.files.read_small(FILE)).await;
+        loop {
+            if let Some(pass) = Pass::due(last, self.damage.now()) {
+                last = Some(self.complete(pass).await);
+            }
+            sleep(CLOCK_INTERVAL).await;
+        }
+    }
+
+    /// People free a full disk by deleting or emptying "log files", and writes to an open file still succeed after that.
+    async fn find_lost_segments(&self) {
+        loop {
+            periodic::next(LISTING_INTERVAL).await;
+            let suspects = self.blocking(|it| it.segments.suspects()).await;
+            suspects.into_iter().for_each(|it| self.damage.suspects.add(DataFile::Segment(it)));
+        }
+    }
+
+    /// Forgets damaged files when nothing needs them any more.
+    async fn review(&self) {
+        loop {
+            self.damage.found().await;
+            sleep(REVIEW_INTERVAL).await;
+            self.blocking(|it| {
+                let (damaged, needed) = (it.damage.damaged(), it.needed());
+                it.damage.forget(|file| damaged.contains_key(&file) && !needed.contains(&file));
+            })
+            .await;
+        }
+    }
+
+    async fn complete(&self, mut pass: Pass) -> Pass {
+        let (needed, bytes) = self
+            .blocking(|it| {
+                let (needed, files) = (it.needed(), &it.damage.files);
+                let bytes: u64 =
+                    needed.iter().filter_map(|it| files.length(&files.path(*it))).sum();
+                (needed, bytes)
+            })
+            .await;
+        let (files, resumed_after) = (needed.len(), pass.last);
+        for file in needed.into_iter().filter(|file| Some(*file) > resumed_after) {
+            self.check(file, step_pause(bytes)).await;
+            pass.last = Some(file);
+            self.blocking(move |it| pass.save(&it.damage.files)).await;
+        }
+        pass.is_complete = true;
+        self.blocking(move |it| pass.save(&it.damage.files)).await;
+        tracing::info!(files, bytes, "the daily verification of the data files has finished");
+        pass
+    }
+
+    /// Reads a file with `pause` between its steps, and records the result.
+    async fn check(&self, file: DataFile, pause: Duration) {
+        // Damage that another reader finds meanwhile may be in a part that this one has passed.
+        let was_damaged = self.damage.affects(&[file]);
+        let result = self.read(file, pause).await;
+        self.blocking(move |it| match result {
+            Ok(()) => it.damage.forget(|damaged| was_damaged && damaged == file),
+            // It may have been removed meanwhile.
+            Err(_) if !it.needed().contains(&file) => {}
+            Err(error) if error.is_loss() => it.damage.add(file, &error),
+            Err(error) => tracing::warn!("cannot verify a file: {}", Chain(&error)),
+        })
+        .await;
+    }
+
+    async fn read(&self, file: DataFile, pause: Duration) -> Result<(), StorageError> {
+        let begin = move |it: &Self| {
+            if file.is_segment() {
+                it.segments.verify_manifest()?;
+            }
+            let files = &it.damage.files;
+            files.check(file, &files.path(file), it.segments.unwritten_from())
+        };
+        let mut unfinished = Some(self.blocking(begin).await?);
+        while let Some(mut check) = unfinished {
+            sleep(pause).await;
+            // The other thread also closes the file, which frees its blocks if it was removed.
+            unfinished =
+                offload::blocking(move || check.step().map(|has_more| has_more.then_some(check)))
+                    .await?;
+        }
+        Ok(())
+    }
+
+    /// The files that the queue, one of the checkpoints or the next start needs. Blocks.
+    fn needed(&self) -> BTreeSet<DataFile> {
+        let checkpoints = self.damage.files.list("checkpoints").unwrap_or_default();
+        let mut runs = self.cold.with(|set| set.durable_files());
+        runs.extend(self.listed.uids());
+        let segments = self.segments.numbers().into_iter().map(DataFile::Segment);
+        let checkpoints = checkpoints.into_iter().chain(self.newest_checkpoint());
+        runs.iter().map(DataFile::from).chain(checkpoints).chain(segments).collect()
+    }
+
+    fn newest_checkpoint(&self) -> Option<DataFile> {
+        self.state.lock().source.as_ref().map(|source| source.checkpoint())
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let scrubber = self.clone();
+        offload::blocking(move || work(&scrubber)).await
+    }
+}
+
+impl SharedState {
+    /// What would end the damage to this state's files; `None` if there is none.
+    pub(crate) fn remedy(&self, cold: &ColdRuns) -> Option<Remedy> {
+        let damaged = Some(cold.damage()?.damaged()).filter(|it| !it.is_empty())?;
+        // The other remedies need a restart, which would fail until checkpoints have replaced that part of the log.
+        if damaged.keys().any(|file| file.is_segment()) {
+            return Some(Remedy::Checkpoint);
+        }
+        let of_queue = cold.with(|set| set.durable_files());
+        let of_start = self.lock().source.as_ref().map(|it| it.files()).unwrap_or_default();
+        let use_of = |file: DataFile| Use {
+            by_queue: matches!(file, DataFile::Run(uid) if of_queue.contains(&RunUid(uid))),
+            by_next_start: of_start.contains(&file),
+        };
+        Remedy::of(&damaged.into_keys().map(use_of).collect::<Vec<_>>())
+    }
+}
+
+impl Pass {
+    /// The pass to continue or to begin at `now`, in seconds since 1970.
+    fn due(last: Option<Self>, now: u64) -> Option<Self> {
+        match last {
+            Some(pass) if !pass.is_complete => Some(pass),
+            Some(pass) if pass.began.abs_diff(now) < PASS_INTERVAL.as_secs() => None,
+            _ => Some(Self { began: now, last: None, is_complete: false }),
+        }
+    }
+
+    /// Writes in place, because an fsync or a rename would delay the log. If the write is lost, files are only read twice.
+    fn save(&self, files: &DataFiles) {
+        let (path, bytes) = (files.dir.join(FILE), files.encode_small(self));
+        let file = files.disk.open(&path).or_else(|_| files.disk.create(&path));
+        let written = file.and_then(|it| {
+            it.write_all_at(&bytes, 0).and_then(|()| it.set_length(bytes.len() as u64))
+        });
+        if let Err(error) = written {
+            tracing::debug!(%error, "cannot save the progress of the daily verification");
+        }
+    }
+}
+
+/// The pause between two steps of a pass over files with `bytes` in all.
+fn step_pause(bytes: u64) -> Duration {
+    let rate = (bytes / PASS_DURATION_MAX.as_secs()).max(RATE_MIN);
+    Duration::from_secs_f64(STEP_BYTES as f64 / rate as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_is_continued_after_a_restart_and_repeated_after_a_day() {
+        let (day, last) = (PASS_INTERVAL.as_secs(), Some(DataFile::Run(7)));
+        let due = |is_complete, now| {
+            Pass::due(Some(Pass { began: 10 * day, last, is_complete }), now)
+                .map(|it| (it.began, it.last))
+        };
+        assert_eq!(due(false, 10 * day), Some((10 * day, last)));
+        assert_eq!(due(false, 20 * day), Some((10 * day, last)));
+        assert_eq!(due(true, 11 * day - 1), None);
+        assert_eq!(due(true, 11 * day), Some((11 * day, None)));
+        assert_eq!(due(true, 10 * day - 60), None, "the clock was corrected");
+        assert_eq!(due(true, day), Some((day, None)), "the clock was far ahead");
+        assert!(Pass::due(None, 0).is_some());
+    }
+
+    #[test]
+    fn a_large_backlog_is_read_faster() {
+        assert_eq!(step_pause(1 << 30), Duration::from_millis(125));
+        let steps = (1_u64 << 40) / STEP_BYTES as u64;
+        assert_eq!((step_pause(1 << 40).as_secs_f64() * steps as f64 / 3600.0).round(), 12.0);
+    }
+}
