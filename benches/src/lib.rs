@@ -8,7 +8,6 @@
 //! that a bug there cannot hide itself. The unit tests check that the benchmarks notice a faulty server.
 //! They need no server.
 
-pub mod adversaries;
 pub mod agent;
 pub mod backlog;
 mod bulk;
@@ -16,7 +15,6 @@ mod common;
 pub mod failover;
 pub mod frameworks;
 pub mod light_load;
-pub mod refill;
 pub mod round_trips;
 pub mod side_by_side;
 pub mod size;
