@@ -8,7 +8,6 @@
 
 mod activation;
 mod commands;
-mod compat;
 #[doc(hidden)]
 pub mod config;
 mod http;
@@ -23,5 +22,3 @@ mod signals;
 pub use beanpole_client as client;
 #[doc(hidden)]
 pub use commands::main;
-#[doc(hidden)]
-pub use compat::{access, admin, agent, backup, cli, console, demo, import, metrics, mover, top};

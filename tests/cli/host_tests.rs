@@ -48,17 +48,6 @@ fn the_limit_of_an_invisible_parent_group_counts() {
     assert_eq!(budget_after(Command::new("unshare").args(["-rm", "sh"]), &setup), 307);
 }
 
-/// Cargo ignores the patches of dependencies, so programs that embed the server must repeat them.
-#[test]
-fn each_patch_of_the_workspace_is_documented_for_embedding() {
-    let (_, patches) =
-        include_str!("../../Cargo.toml").split_once("[patch.crates-io]\n").expect("it has one");
-    for patch in patches.lines().take_while(|line| !line.is_empty()) {
-        let line = patch.replace("path = \"", "path = \"../beanpole/");
-        assert!(include_str!("../../crates/serve/server/src/lib.rs").contains(&line), "{line}");
-    }
-}
-
 /// Writes the zone `Test/Zone`, with a fixed offset from UTC, as a TZif file of version 1.
 fn install_zone(database: &Path, offset_seconds: i32) {
     let counts = [0_u32, 0, 0, 0, 1, 4].map(u32::to_be_bytes).concat();

@@ -107,8 +107,6 @@ fn a_breach_of_each_rule_is_noticed() {
     let breaches = [
         ("src/commands/demo/watch.rs", "use beanpole_raft::Node;"),
         ("src/commands/agent.rs", "use crate::{client, server::run};"),
-        ("src/commands/top.rs", "use crate::compat::cli::TopArguments;"),
-        ("src/server/run.rs", "fn f(_: crate::cli::Invocation) {}"),
         ("crates/operate/tools/src/backup/report.rs", "use beanpole_queue::CredentialKind;"),
         ("crates/store/wal/src/wal/mod.rs", "use std::fs::File;"),
         ("crates/store/wal/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),

@@ -4,7 +4,6 @@
 mod client_tests;
 mod command_tests;
 mod json_tests;
-mod paths;
 #[cfg(test)]
 mod procedure_tests;
 mod setting_tests;

@@ -34,14 +34,6 @@
 //! - It compares its [memory budget](ServerBuilder::memory) with the resident size of the whole process.
 //! - It does not raise the limit of open files, which also limits the number of clients.
 //! - It logs through `tracing`.
-//!
-//! # The patch of release 0.4.0
-//!
-//! This line in `[patch.crates-io]` saved memory in 0.4.0. It still builds, but you can remove it:
-//!
-//! ```toml
-//! base2histogram = { path = "../beanpole/patches/base2histogram" }
-//! ```
 
 pub mod access;
 #[doc(hidden)]
