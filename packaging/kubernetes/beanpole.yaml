@@ -94,7 +94,7 @@ spec:
             matchLabels: {app: beanpole}
       containers:
         - name: beanpole
-          image: beanpole:0.6.0
+          image: beanpole:0.7.0
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -43,7 +43,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: restore
-      image: beanpole:0.6.0
+      image: beanpole:0.7.0
       args: [restore, --from, "-", --data-dir, /var/lib/beanpole]
       stdin: true
       stdinOnce: true

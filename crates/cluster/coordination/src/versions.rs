@@ -16,12 +16,13 @@ pub struct MemberInfo {
 }
 
 /// The first version that knows each level.
-const KNOWN_SINCE: [(Level, [u64; 3]); 5] = [
+const KNOWN_SINCE: [(Level, [u64; 3]); 6] = [
     (Level(2), [0, 2, 0]),
     (Level(3), [0, 3, 0]),
     (Level(4), [0, 4, 0]),
     (Level(5), [0, 5, 0]),
     (Level(6), [0, 6, 0]),
+    (Level(7), [0, 7, 0]),
 ];
 
 /// A newcomer of this version closes the link when it is asked for its version.

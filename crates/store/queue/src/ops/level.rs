@@ -29,7 +29,7 @@ impl Level {
     pub const FIRST: Self = Self(1);
 
     /// The greatest that this version knows.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 
     /// The rule `overrun`.
     pub(crate) const OVERRUNS: Self = Self(6);
