@@ -15,10 +15,10 @@ use super::connection::{
 use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
 use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{path_parser, read_dialled};
+use beanpole_migration::import::{Options, Order};
+use beanpole_migration::transfer::Failure;
 use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
-use beanpole_tools::import::{Options, Order};
-use beanpole_tools::transfer::Failure;
 
 /// Import the jobs of a stopped beanstalkd
 #[derive(Debug, Args)]

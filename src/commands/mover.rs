@@ -12,11 +12,11 @@ use super::connection::{ConnectionArguments, RemoteArguments, block_on, tls_addr
 use super::exit::{EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
 use super::interrupt::{IS_STOPPED, stop_on_signal};
 use super::values::{NEEDLESS_YES_HELP, read_tube};
+use beanpole_admin::plain::ClientPorts;
 use beanpole_admin::{AtMember, Client};
+use beanpole_migration::mover::{MoveError, Options, Order, finish_without_source};
+use beanpole_migration::transfer::{Failure, Routes, TransferError};
 use beanpole_protocol::TubeName;
-use beanpole_tools::ClientPorts;
-use beanpole_tools::mover::{MoveError, Options, Order, finish_without_source};
-use beanpole_tools::transfer::{Failure, Routes, TransferError};
 
 /// How often `--follow` refreshes the members and the certificate of its profile.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);

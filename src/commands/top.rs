@@ -8,8 +8,8 @@ use clap::Args;
 use super::connection::{LocalArguments, RemoteArguments, Target};
 use super::exit::{EXIT_NOBODY, Step, end, failed, keep_files_private, request_failed, usage};
 use super::values::seconds_up_to;
+use beanpole_admin::plain::ClientPorts;
 use beanpole_config::client_address_in;
-use beanpole_tools::ClientPorts;
 use beanpole_tools::top::{Order, TopError};
 
 const ADDRESS_DEFAULT: &str = "127.0.0.1:11300";

@@ -21,6 +21,7 @@ pub mod offload;
 pub mod open_files;
 pub mod periodic;
 pub mod process;
+pub mod progress;
 pub mod random;
 pub mod receipts;
 pub mod shell;

@@ -7,7 +7,7 @@
 //! and [`table`], [`finished`] and [`clients`] format replies. [`attention`] has the judgments that all views share.
 //! [`inheritance`] compares the rules of overlapping patterns, and [`membership`] and `rule_warnings` find likely mistakes.
 //! `job_class` and `job_arguments` read the bodies of
-//! frameworks, with the parser in [`php`].
+//! frameworks, with the parser in [`php`]. [`plain`] asks any server at its client port.
 //!
 //! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
 //! [`Administrator`](beanpole_protocol::admin::Administrator) carry out the requests.
@@ -24,6 +24,7 @@ mod job_arguments;
 mod job_class;
 pub mod membership;
 pub mod php;
+pub mod plain;
 mod race;
 mod remote;
 mod rule_warnings;

@@ -7,13 +7,13 @@ use super::error::BackupError;
 use super::note::BackupNote;
 use super::reading::{Source, is_archive, open};
 use super::restored::Restored;
-use crate::progress::Progress;
 use beanpole_coordination::clock::Anchor;
 use beanpole_datadir::{OpenError, codec, found};
 use beanpole_protocol::admin::SealedKeys;
 use beanpole_queue::{CredentialBook, LogicalTime, Record};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::progress::Progress;
 use beanpole_wal::founding::Founding;
 
 /// More hosts than join a fleet between a backup and its restore.

@@ -15,10 +15,10 @@ use super::error::{BackupError, NOTE, failed};
 use super::make::wall_ms;
 use super::note::{self, BackupNote};
 use super::saving::{is_tar_name, parent};
-use crate::progress::say;
 use beanpole_admin::table::utc;
 use beanpole_datadir::DataFile;
 use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
+use beanpole_system::progress::say;
 
 /// How many names are tried for backups that begin within one second.
 const NAMES_MAX: u32 = 100;

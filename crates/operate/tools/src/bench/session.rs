@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::error::BenchError;
 use super::plan::Plan;
-use crate::plain::{ClientPorts, Connection, Fields};
+use beanpole_admin::plain::{ClientPorts, Connection, Fields};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::since_boot;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use crate::plain::{ClientPorts, Connection, Fields, tube_names};
+use beanpole_admin::plain::{ClientPorts, Connection, Fields, tube_names};
 use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_protocol::admin::{
     PAGE_MAX, PatternRules, PoolView, TubeSort, TubeStatus, TubesRequest,

@@ -21,7 +21,7 @@ use crossterm::{cursor, execute, queue};
 
 use self::figures::{ANSWER_LIMIT, Asker, Details, Figures};
 use self::screen::{Choice, Style, View};
-use crate::plain::{ClientPorts, Fields};
+use beanpole_admin::plain::{ClientPorts, Fields};
 use beanpole_admin::table;
 use beanpole_admin::{AtMember, Client, RequestError, Route};
 use beanpole_config::ConfigError;

@@ -409,7 +409,7 @@ mod tests {
     use beanpole_protocol::admin::TubeStatus;
 
     use super::*;
-    use crate::plain::Fields;
+    use beanpole_admin::plain::Fields;
 
     fn figures(at: u64, puts: u64) -> Figures {
         let server = format!(

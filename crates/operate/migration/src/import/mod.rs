@@ -1,0 +1,244 @@
+//! `beanpole import`: makes a data directory with the jobs of a beanstalkd that is stopped, or puts them into a
+//! queue that runs.
+//!
+//! The log is read four times: `binlog` finds out which jobs are left, `summary` counts them, because
+//! the first record of a checkpoint has the numbers, some are marked for `move` to recognize, and `jobs` turns them into
+//! the records of a queue.
+//! A running queue gets them `staged`, or else as puts (`server`), of which a `journal` keeps count.
+//! `skipped` keeps what is damaged.
+
+mod error;
+mod jobs;
+mod journal;
+mod progress;
+mod server;
+mod skipped;
+mod staged;
+mod summary;
+
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use crate::binlog::{Log, Survey};
+use beanpole_admin::AtMember;
+use beanpole_coordination::clock::Anchor;
+use beanpole_datadir::{codec, found};
+use beanpole_queue::{
+    FoundingNumbers, JobId, LogicalTime, Record, founding_records, import_records,
+};
+use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_wal::founding::Founding;
+
+pub use self::error::ImportError;
+use self::journal::Journal;
+use self::progress::Progress;
+use self::summary::Summary;
+use crate::transfer::{
+    Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, imported,
+    warn,
+};
+use beanpole_admin::plain::ClientPorts;
+
+/// It is printed before the first job is sent, because it also applies to an import that is interrupted.
+const NO_RESTART: &str =
+    "Do not start beanstalkd on this binlog again, or it would deliver the same jobs.";
+
+/// An import with all its options.
+pub struct Order<'a> {
+    /// beanstalkd's binlog directory.
+    pub from: &'a Path,
+    /// The data directory to create.
+    pub data_dir: Option<&'a Path>,
+    /// The running queue that gets the jobs, if there is no such directory.
+    pub to: Option<ClientPorts>,
+    /// Only report what the binlog contains.
+    pub is_dry_run: bool,
+    /// Import the rest if records are damaged.
+    pub skips_damaged: bool,
+    /// Print JSON instead of text.
+    pub is_json: bool,
+}
+
+/// The options that [`Order`] cannot gain, because programs construct it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Options<'a> {
+    /// A member of the running queue. With it, jobs are imported exactly once if its level and the caller's permissions
+    /// allow that.
+    pub member: Option<&'a AtMember>,
+    /// Import a binlog although an earlier import or move may have brought some of its jobs.
+    pub allows_duplicates: bool,
+}
+
+impl Order<'_> {
+    /// Runs the command, and prints what was found and done to `out`.
+    ///
+    /// # Errors
+    ///
+    /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs.
+    pub fn run(&self, out: &mut dyn Write) -> Result<(), ImportError> {
+        self.run_with(&Options::default(), out).map_err(Failure::without_transfer)
+    }
+
+    /// Like [`Self::run`], with more options.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure`]. The command can be repeated.
+    pub fn run_with(
+        &self,
+        options: &Options<'_>,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure<ImportError>> {
+        let Self { from, data_dir, is_dry_run, skips_damaged, is_json, .. } = *self;
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
+        let progress = Progress::new(Arc::clone(&clock));
+        let log = Log::open(from, progress.report()).map_err(ImportError::from)?;
+        let target = data_dir.filter(|_| !is_dry_run);
+        let target = target
+            .map(|dir| Founding::begin(Arc::clone(&disk), dir))
+            .transpose()
+            .map_err(ImportError::from)?;
+        progress.begin("checking the binlog");
+        let survey = log.survey().map_err(ImportError::from)?;
+        progress.begin("counting jobs");
+        let summary = Summary::of(&log, &survey)?;
+        progress.end();
+        match (is_json, is_dry_run) {
+            (false, _) => write!(out, "{}", summary.text(&log, &survey, clock.wall_nanos())),
+            (true, true) => writeln!(out, "{}", summary.json(&survey, None)),
+            (true, false) => Ok(()),
+        }
+        .map_err(ImportError::Print)?;
+        if is_dry_run {
+            return Ok(());
+        }
+        if !survey.damage.is_empty() {
+            if !skips_damaged {
+                return Err(ImportError::Damaged(survey.damage.len()).into());
+            }
+            let dir = target.as_ref().map_or(Path::new("."), Founding::path);
+            skipped::keep(disk.as_ref(), dir, &survey.damage)?;
+        }
+        let Some(target) = target else {
+            return self.send(options, (&log, &survey, &summary), &clock, &progress, out);
+        };
+        progress.begin("importing");
+        let dir = target.path().display().to_string();
+        write_store(target, &clock, &log, &survey, &summary)?;
+        progress.end();
+        let text = format!(
+            "imported into {dir}. Start a server, or create a cluster, with that data directory.\n\
+             The original beanstalkd must not start again, even after a reboot, or it would deliver the same jobs."
+        );
+        self.print(out, &summary.json(&survey, Some(survey.jobs())), &text)
+    }
+
+    /// Imports into a running queue.
+    fn send(
+        &self,
+        options: &Options<'_>,
+        binlog @ (log, survey, summary): (&Log, &Survey, &Summary),
+        clock: &Arc<dyn Clock>,
+        progress: &Progress,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure<ImportError>> {
+        let ports = self.to.as_ref().expect("the command line has a directory or a queue");
+        let is_stopped = AtomicBool::new(false);
+        let control = Control::new(&is_stopped);
+        if !self.is_json {
+            writeln!(out, "{NEW_IDS}\n{NO_RESTART}").map_err(ImportError::Print)?;
+        }
+        let has_journal = Journal::exists(&ports.name, log, survey);
+        // The target does not know how far an import has come that began before its upgrade.
+        let is_resumed = options.member.is_some() && has_journal;
+        let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &control)? else {
+            server::require_sessions(ports)?;
+            match is_resumed {
+                true => warn(
+                    "this continues the at-least-once import whose progress is in the file beanpole-import",
+                ),
+                false => announce_at_least_once(
+                    options.member.is_some(),
+                    &Journal::how_to_repeat(has_journal),
+                    self.is_json,
+                    out,
+                )
+                .map_err(ImportError::Print)?,
+            }
+            progress.begin("importing");
+            let count = server::put(ports, log, survey, summary, options.allows_duplicates, clock)?;
+            progress.end();
+            return self.print(
+                out,
+                &summary.json(survey, Some(count)),
+                &result_line(count, survey.jobs() - count),
+            );
+        };
+        let (source, mut report) = (self.from.display().to_string(), Report::new("imported"));
+        let earlier = staged::import(
+            &target,
+            binlog,
+            &source,
+            options.allows_duplicates,
+            clock.as_ref(),
+            &mut report,
+        )?;
+        let mut result = summary.json(survey, Some(report.total()));
+        let table = report.summary(&summary.counts(), ports, &mut result);
+        self.print(out, &result, &(table + &result_line(report.total(), earlier)))?;
+        if earlier + report.total() < survey.jobs() {
+            Err(TransferError::Incomplete.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn print(
+        &self,
+        out: &mut dyn Write,
+        result: &serde_json::Value,
+        text: &str,
+    ) -> Result<(), Failure<ImportError>> {
+        Ok(if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
+            .map_err(ImportError::Print)?)
+    }
+}
+
+fn result_line(imported: u64, earlier: u64) -> String {
+    format!("put {imported} jobs; {earlier} were already imported")
+}
+
+fn write_store(
+    target: Founding,
+    clock: &Arc<dyn Clock>,
+    log: &Log,
+    survey: &Survey,
+    summary: &Summary,
+) -> Result<(), ImportError> {
+    // Logical time goes on by the wall clock until the first start, as the times of beanstalkd do. So it can
+    // begin at the wall clock, too, and times need no conversion.
+    let now = LogicalTime(clock.wall_nanos());
+    let anchor = Anchor { boot_id: 0, boot_nanos: 0, wall_nanos: now.0, logical: now };
+    let numbers = FoundingNumbers {
+        now,
+        jobs: survey.jobs(),
+        next_job: JobId(survey.greatest_id + 1),
+        next_burial: log.bytes(),
+    };
+    let tubes: Vec<_> = summary.tubes.keys().cloned().collect();
+    let jobs = log.jobs(survey, true).map(|job| Ok(jobs::founding(job?)));
+    let mut records = founding_records(numbers, &tubes, jobs).peekable();
+    let mut head = Vec::from_iter(std::iter::from_fn(|| {
+        records.next_if(|it| matches!(it, Ok(Record::Header(_) | Record::Tube(..))))
+    }));
+    head.extend(
+        import_records(summary.transfer_name(), summary.sample(), survey.jobs(), now).map(Ok),
+    );
+    head.push(Ok(imported::founding_record(staged::marks(log, survey, summary)?, now)));
+    found(target, clock, codec::bytes(&anchor).into(), head.into_iter().chain(records))
+}

@@ -1,0 +1,206 @@
+//! Imports jobs exactly once, into a target that can stage them.
+//!
+//! The jobs are numbered tube by tube, in the order in which beanstalkd would deliver or kick them. The step that publishes
+//! a batch also stores the numbers that have arrived, so a repetition needs nothing but the binlog.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roaring::RoaringTreemap;
+
+use super::error::ImportError;
+use super::jobs::delay_of;
+use super::journal::Journal;
+use super::summary::Summary;
+use crate::binlog::{Job, Log, State, Survey};
+use crate::transfer::imported::{self, MARKS_MAX, Mark};
+use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
+use crate::transfer::{
+    self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError, listed,
+};
+use beanpole_protocol::TubeName;
+use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
+use beanpole_system::clock::Clock;
+
+/// Imports the jobs that are not there yet. Returns the number of those that were.
+pub(super) fn import(
+    target: &Target<'_>,
+    (log, survey, summary): (&Log, &Survey, &Summary),
+    source: &str,
+    allows_duplicates: bool,
+    clock: &dyn Clock,
+    report: &mut Report,
+) -> Result<u64, Failure<ImportError>> {
+    let (name, sample) = (summary.transfer_name(), summary.sample());
+    if !allows_duplicates {
+        require_no_other_import(target, &name, &sample)?;
+        require_no_move(target, log, survey)?;
+    }
+    let mut transfer = target.open(&name, source, "", &sample)?;
+    transfer.discard_all()?;
+    let mut earlier = RoaringTreemap::new();
+    transfer
+        .done
+        .iter()
+        .for_each(|(first, end)| _ = earlier.insert_range(*first..survey.jobs().min(*end)));
+    // Before any job is staged, because `move --resume` can publish it. A complete import by 0.5.0 has left no marks.
+    imported::record(target, &marks(log, survey, summary)?)?;
+    if earlier.len() == survey.jobs() {
+        return Ok(earlier.len());
+    }
+    Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
+    report.expect(survey.jobs() - earlier.len());
+    let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
+    let key = |job: &Job| match job.facts.state {
+        State::Buried => (tubes.get(&job.tube).copied().unwrap_or_default(), true, job.order),
+        _ => (tubes.get(&job.tube).copied().unwrap_or_default(), false, job.facts.id),
+    };
+    let mut importer = Importer { transfer, clock, report, full: None };
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
+        let job = job.map_err(ImportError::from)?;
+        if earlier.contains(number) || importer.full.as_ref() == Some(&job.tube) {
+            continue;
+        }
+        bytes += job.body_bytes;
+        batch.push((number, job));
+        if batch.len() == STAGING_ITEMS_MAX || bytes >= BATCH_BYTES_MAX {
+            importer.send(&std::mem::take(&mut batch))?;
+            bytes = 0;
+        }
+    }
+    importer.send(&batch)?;
+    Ok(earlier.len())
+}
+
+/// Fails if an import whose progress is unknown may have brought jobs of this binlog.
+fn require_no_other_import(
+    target: &Target<'_>,
+    name: &str,
+    sample: &[u64],
+) -> Result<(), TransferError> {
+    let related = target.related(sample)?;
+    if !related.is_empty() && !related.iter().any(|it| it == name) {
+        return Err(TransferError::Changed);
+    }
+    match Journal::address_of(name, &target.cluster_id()?) {
+        Some(address) => Err(TransferError::BegunAtAddress(address)),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the binlog has [unconfirmed] jobs. Skipping them could lose a job, because another server can have one with the
+/// same id and body.
+fn require_no_move(
+    target: &Target<'_>,
+    log: &Log,
+    survey: &Survey,
+) -> Result<(), Failure<ImportError>> {
+    // In this order, no job is missed that is published in between.
+    let (staged, published) = (unconfirmed::staged(target)?, unconfirmed::open_receipts(target)?);
+    if staged.is_empty() && published.is_empty() {
+        return Ok(());
+    }
+    let (mut staged_ids, mut published_ids) = (Vec::new(), Vec::new());
+    for job in log.jobs(survey, true) {
+        let job = job.map_err(ImportError::from)?;
+        let fingerprint = fingerprint_of(&job);
+        staged_ids.extend(staged.contains(&fingerprint).then_some(job.facts.id));
+        published_ids.extend(published.contains(&fingerprint).then_some(job.facts.id));
+    }
+    if !staged_ids.is_empty() {
+        return Err(TransferError::StagedByMove(listed(staged_ids)).into());
+    }
+    if !published_ids.is_empty() {
+        return Err(TransferError::DeliveredByMove(listed(published_ids)).into());
+    }
+    Ok(())
+}
+
+/// Marks a sample of all jobs, and the job of each tube and state that a worker would get last, because only a few may be left.
+pub(super) fn marks(
+    log: &Log,
+    survey: &Survey,
+    summary: &Summary,
+) -> Result<Vec<Mark>, ImportError> {
+    let sampled = BTreeSet::from_iter(summary.sampled_ids().take(MARKS_MAX / 2));
+    let (mut marks, mut lines) = (BTreeSet::new(), BTreeMap::new());
+    for job in log.jobs(survey, true) {
+        let job = job?;
+        let mark = (job.facts.id, fingerprint_of(&job));
+        marks.extend(sampled.contains(&job.facts.id).then_some(mark));
+        for (state, rank) in places_of(&job) {
+            let line = (job.tube.clone(), state);
+            if let Some(last) = lines.get_mut(&line) {
+                *last = (rank, mark).max(*last);
+            } else if lines.len() < MARKS_MAX / 2 {
+                lines.insert(line, (rank, mark));
+            }
+        }
+    }
+    marks.extend(lines.into_values().map(|(_, mark)| mark));
+    Ok(Vec::from_iter(marks))
+}
+
+/// The states in which a job waits or will wait by itself, and its rank there. Jobs of equal rank leave in the order of their ids.
+fn places_of(job: &Job) -> Vec<(transfer::State, u64)> {
+    let ready = (transfer::State::Ready, job.facts.priority.into());
+    match state_of(job) {
+        transfer::State::Ready => vec![ready],
+        transfer::State::Delayed => vec![(transfer::State::Delayed, job.facts.deadline), ready],
+        transfer::State::Buried => vec![(transfer::State::Buried, job.order)],
+    }
+}
+
+fn fingerprint_of(job: &Job) -> u64 {
+    fingerprint(job.facts.id, job.tube.as_str(), hash_of(&job.body))
+}
+
+struct Importer<'a> {
+    transfer: Transfer<'a>,
+    clock: &'a dyn Clock,
+    report: &'a mut Report,
+    /// The last tube that had no room. Its other jobs must not overtake the refused one.
+    full: Option<TubeName>,
+}
+
+impl Importer<'_> {
+    fn send(&mut self, batch: &[(u64, Job)]) -> Result<(), TransferError> {
+        let refused = self
+            .transfer
+            .stage(batch.iter().map(|(number, job)| self.described(*number, job)).collect())?;
+        let mut staged = Vec::new();
+        for (number, job) in batch {
+            let Some(why) = refused.get(number) else {
+                staged.push(*number);
+                continue;
+            };
+            self.report.refused(job.facts.id, &job.tube, *why);
+            if *why != StagingRefusal::TooBig {
+                self.full = Some(job.tube.clone());
+            }
+        }
+        self.transfer.publish_and_record(&staged)?;
+        for (_, job) in batch.iter().filter(|(number, _)| !refused.contains_key(number)) {
+            self.report.arrived(&job.tube, state_of(job), 1);
+        }
+        Ok(())
+    }
+
+    fn described(&self, number: u64, job: &Job) -> StagingJob {
+        let mut staged = StagingJob::default();
+        (staged.id, staged.tube) = (number, job.tube.to_string());
+        (staged.priority, staged.ttr) = (job.facts.priority, job.facts.ttr);
+        (staged.delay, staged.is_buried) =
+            (delay_of(job, self.clock), job.facts.state == State::Buried);
+        (staged.bytes, staged.body) = (job.body_bytes, JobBody(job.body.to_vec()));
+        staged
+    }
+}
+
+fn state_of(job: &Job) -> transfer::State {
+    match job.facts.state {
+        State::Ready | State::Deleted => transfer::State::Ready,
+        State::Delayed => transfer::State::Delayed,
+        State::Buried => transfer::State::Buried,
+    }
+}

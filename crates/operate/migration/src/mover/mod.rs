@@ -1,0 +1,323 @@
+//! `beanpole move`: moves the jobs of one server to another while clients work.
+//!
+//! The `source` is asked through the client protocol (`server`), so it may be a beanstalkd. Jobs are `staged` at a target
+//! that takes an operator's requests. Any other target gets them as puts (`reserving`).
+
+mod backoff;
+mod ends;
+mod error;
+mod oversized;
+pub(crate) mod probe;
+mod reserving;
+mod scan;
+mod server;
+mod source;
+mod staged;
+mod without_source;
+
+use std::io::Write;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::sync::watch;
+
+use self::backoff::Backoff;
+use self::ends::Ends;
+pub use self::error::MoveError;
+use self::error::Outcome;
+use self::oversized::SizeCheck;
+use self::source::Census;
+use self::staged::Staged;
+use self::staged::recognition::require_not_imported;
+pub use self::without_source::finish_without_source;
+use crate::transfer::{
+    Control, Failure, NEW_IDS, Patience, Report, Routes, Target, TransferError,
+    announce_at_least_once, warn,
+};
+use beanpole_admin::AtMember;
+use beanpole_admin::plain::ClientPorts;
+use beanpole_protocol::TubeName;
+use beanpole_system::clock::since_boot;
+
+/// For a move by puts. The target remembers their keys for ten minutes, but a worker at the source knows nothing of them.
+const HOW_TO_REPEAT: &str = "If it fails, keep workers away from the source, and repeat it within ten minutes, with the same --to.";
+
+/// The pause after a pass that has moved nothing. It grows with the time that counting the jobs of many tubes takes.
+const IDLE_BACKOFF: Backoff = Backoff::new(10, Duration::from_millis(100), Duration::from_secs(3));
+
+/// The most consecutive passes without a moved job while workers hold staged jobs, or take every job first.
+const IDLE_PASSES_MAX: u32 = 100;
+
+/// A move with all its options.
+pub struct Order<'a> {
+    /// The source.
+    pub from: ClientPorts,
+    /// The target.
+    pub to: ClientPorts,
+    /// All if it is empty.
+    pub tubes: &'a [TubeName],
+    /// Only count the jobs.
+    pub is_dry_run: bool,
+    /// Print JSON instead of text.
+    pub is_json: bool,
+}
+
+/// The options that [`Order`] cannot gain, because programs construct it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Options<'a> {
+    /// A member of the target. With it, jobs are moved exactly once if its level and the caller's permissions allow that.
+    pub member: Option<&'a AtMember>,
+    /// Keep moving the jobs that arrive, until the command is stopped. It waits for the end of any outage.
+    pub follows: bool,
+    /// The name of an interrupted transfer from the same source, in case that is not recognized.
+    pub resumes: Option<&'a str>,
+    /// Where to reconnect after a failure, if the caller keeps track of changing members and certificates.
+    pub routes: Option<&'a watch::Receiver<Routes>>,
+}
+
+impl Order<'_> {
+    /// Moves the jobs, and prints how many to `out`.
+    ///
+    /// # Errors
+    ///
+    /// [`MoveError`]. The command can be repeated.
+    pub fn run(&self, out: &mut dyn Write) -> Result<(), MoveError> {
+        self.run_until(out, &AtomicBool::new(false))
+    }
+
+    /// Like [`Self::run`]. Once `is_stopped` is set, it completes the jobs in transit and takes no more.
+    ///
+    /// # Errors
+    ///
+    /// [`MoveError`]. The command can be repeated.
+    pub fn run_until(&self, out: &mut dyn Write, is_stopped: &AtomicBool) -> Result<(), MoveError> {
+        self.run_with(&Options::default(), out, is_stopped).map_err(Failure::without_transfer)
+    }
+
+    /// Like [`Self::run_until`], with more options.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure`]. The command can be repeated.
+    pub fn run_with(
+        &self,
+        options: &Options<'_>,
+        out: &mut dyn Write,
+        is_stopped: &AtomicBool,
+    ) -> Result<(), Failure<MoveError>> {
+        let mut control = Control::new(is_stopped);
+        (control.follows, control.routes) = (options.follows, options.routes);
+        let control = &control;
+        let mut ends = Ends::connect(&self.from, &self.to, &control.watchdog)?;
+        if options.follows {
+            control.watchdog.start().map_err(MoveError::Print)?;
+        }
+        let target = Target::find(options.member, control)?;
+        target.iter().try_for_each(|target| ends.require_other_cluster(target))?;
+        if let Some(name) = options.resumes {
+            target.as_ref().ok_or(TransferError::Unsupported)?.transfer_named(name)?;
+        }
+        if target.is_none() {
+            announce_at_least_once(options.member.is_some(), HOW_TO_REPEAT, self.is_json, out)
+                .map_err(MoveError::Print)?;
+        }
+        if !self.is_json {
+            writeln!(out, "{NEW_IDS}").map_err(MoveError::Print)?;
+        }
+        ends.from.warn_of_unknown_tubes(self.tubes)?;
+        if self.is_dry_run {
+            return self.rehearse(&mut ends, target.as_ref(), out);
+        }
+        let staged = target
+            .as_ref()
+            .map(|target| Staged::open(target, &ends.from, self.tubes, control))
+            .transpose()?;
+        let mut run = Run {
+            order: self,
+            resumes: options.resumes,
+            control,
+            ends,
+            staged,
+            report: Report::new("moved"),
+            outage: None,
+            has_broken_batch: false,
+        };
+        run.move_through_outages(out)?;
+        Ok(run.staged.iter().try_for_each(Staged::finish)?)
+    }
+
+    /// Counts the jobs that the target would accept, and finds those that are too big for it.
+    fn rehearse(
+        &self,
+        Ends { from, to, .. }: &mut Ends,
+        target: Option<&Target<'_>>,
+        out: &mut dyn Write,
+    ) -> Outcome<()> {
+        let Census { counts, reserved, paused } = from.census(self.tubes)?;
+        let tubes = from.tubes(self.tubes)?;
+        Report::new("moved").paused(&paused);
+        if let Some(target) = target {
+            require_not_imported(from, target)?;
+            let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
+            used.dedup();
+            target.transfers()?.iter().for_each(|transfer| warn(&transfer.to_string()));
+            Report::uncovered(&target.uncovered(&used)?);
+        }
+        let jobs: u64 = counts.values().sum();
+        let sizes = SizeCheck::run((&mut from.server, to), &tubes, jobs)?;
+        let jobs = jobs.saturating_sub(sizes.count);
+        let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": true});
+        if let Some(sizes) = sizes.json() {
+            result["too_big"] = sizes;
+        }
+        let text = format!(
+            "Would be moved: {jobs}. Not moved, because workers have reserved them: {reserved}.\n{}",
+            sizes.text()
+        );
+        self.print(out, &result, &text)
+    }
+
+    fn print(&self, out: &mut dyn Write, result: &serde_json::Value, text: &str) -> Outcome<()> {
+        Ok(if self.is_json { writeln!(out, "{result}") } else { write!(out, "{text}") }
+            .map_err(MoveError::Print)?)
+    }
+}
+
+/// A move in progress.
+struct Run<'a> {
+    order: &'a Order<'a>,
+    resumes: Option<&'a str>,
+    control: &'a Control<'a>,
+    ends: Ends,
+    staged: Option<Staged<'a>>,
+    report: Report,
+    /// Set from a failure until the move has advanced again.
+    outage: Option<Patience<'a>>,
+    /// A move by puts has failed with jobs in transit. Each further attempt could duplicate them, and counts as a reservation, so
+    /// even `--follow` does not wait that out.
+    has_broken_batch: bool,
+}
+
+impl Run<'_> {
+    fn move_through_outages(&mut self, out: &mut dyn Write) -> Outcome<()> {
+        loop {
+            let before = self.report.total();
+            let connected = if self.outage.is_some() { self.reconnect() } else { Ok(()) };
+            let outcome = connected.and_then(|()| self.move_all()).and_then(|()| self.sum_up(out));
+            if self.report.total() > before {
+                self.outage = None;
+            }
+            match (outcome, &mut self.staged) {
+                (Err(Failure::Command(error)), _) => self.wait_out(error)?,
+                (Err(Failure::Transfer(TransferError::Fenced)), Some(staged)) => {
+                    staged.reopen_after_restore(&self.ends.from, self.order.tubes)?;
+                    // The fence may hide a failure that has left replies unread.
+                    self.outage = Some(Patience::new(self.control));
+                }
+                (outcome, _) => return outcome,
+            }
+        }
+    }
+
+    /// An address may lead to another server by now, even to the target.
+    fn reconnect(&mut self) -> Outcome<()> {
+        let from = self.control.route(|it| &it.from).unwrap_or_else(|| self.order.from.clone());
+        self.ends = Ends::connect(&from, &self.target_ports(), &self.control.watchdog)?;
+        self.staged.iter().try_for_each(|staged| self.ends.require_other_cluster(staged.target))
+    }
+
+    fn target_ports(&self) -> ClientPorts {
+        self.control.route(|it| &it.to).unwrap_or_else(|| self.order.to.clone())
+    }
+
+    /// Pauses before the next attempt, or returns the error if that ends the move.
+    fn wait_out(&mut self, error: MoveError) -> Result<(), MoveError> {
+        if !self.outlasts(&error) {
+            return Err(error);
+        }
+        let cause = error.without_advice();
+        if self.outage.is_none() && self.has_broken_batch {
+            warn(&format!(
+                "{cause}. Going on at another member. The jobs in transit may arrive twice, or become ready"
+            ));
+        }
+        let outage = self.outage.get_or_insert_with(|| Patience::new(self.control));
+        outage.is_endless &= !self.has_broken_batch;
+        if outage.waits(&cause) { Ok(()) } else { Err(error) }
+    }
+
+    /// Whether the move goes on with new connections.
+    fn outlasts(&self, error: &MoveError) -> bool {
+        if self.control.follows && !self.has_broken_batch {
+            return error.is_temporary();
+        }
+        let MoveError::Server { address, .. } = error else { return false };
+        let has_other_member =
+            |ports: &ClientPorts| ports.name == *address && ports.addresses.len() > 1;
+        self.staged.is_some()
+            || has_other_member(&self.order.from)
+            || has_other_member(&self.order.to)
+    }
+
+    /// Moves jobs until a pass finds none, because clients may put more meanwhile.
+    fn move_all(&mut self) -> Outcome<()> {
+        let Self { order, resumes, control, ends, staged, report, outage, has_broken_batch } = self;
+        let Ends { from, to, .. } = ends;
+        match staged {
+            Some(staged) => staged.resume((from, report), order.tubes, *resumes)?,
+            None => to.declare_mover().and_then(|()| to.require_no_interrupted_move())?,
+        }
+        let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
+        loop {
+            if let Some(staged) = staged {
+                staged.review_transfers((from, report), order.tubes)?;
+                staged.settle_leftovers((from, report), order.tubes)?;
+            }
+            if control.is_stopped() {
+                return Ok(());
+            }
+            let (began, before) = (since_boot(), report.total());
+            let Census { counts, paused, .. } = from.census(order.tubes)?;
+            let pause = backoff.pause_after(since_boot().saturating_sub(began));
+            report.paused(&paused);
+            report.expect(counts.values().sum());
+            let (may_find_more, busy) = match staged {
+                Some(staged) => (staged.pass(from, report, &counts)?, None),
+                None => (
+                    false,
+                    reserving::pass((from, to), report, &counts, control, has_broken_batch)?,
+                ),
+            };
+            (*outage, *has_broken_batch) = (None, false);
+            if report.total() > before {
+                idle_passes = 0;
+            } else if control.follows || may_find_more && idle_passes < IDLE_PASSES_MAX {
+                idle_passes = idle_passes.saturating_add(1);
+                std::thread::sleep(pause);
+            } else {
+                return busy.map_or(Ok(()), |refusal| Err(refusal.into()));
+            }
+        }
+    }
+
+    fn sum_up(&mut self, out: &mut dyn Write) -> Outcome<()> {
+        if self.order.tubes.is_empty() && !self.control.is_stopped() {
+            self.ends.from.warn_of_hidden_jobs()?;
+        }
+        self.staged.iter().try_for_each(|it| it.warn_of_others(&self.ends.from).map(drop))?;
+        let Census { counts: left, reserved, .. } = self.ends.from.census(self.order.tubes)?;
+        let jobs = self.report.total();
+        let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": false});
+        let table = self.report.summary(&left, &self.target_ports(), &mut result);
+        let others = match left.values().sum::<u64>() {
+            0 => String::new(),
+            others => format!(" Other jobs that are still at the source: {others}."),
+        };
+        let text = format!(
+            "{table}Moved: {jobs}. Not moved, because workers have reserved them: {reserved}.{others}\n"
+        );
+        self.order.print(out, &result, &text)
+    }
+}

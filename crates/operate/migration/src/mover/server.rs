@@ -1,0 +1,273 @@
+//! One of the two servers.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+
+use super::error::MoveError;
+use super::probe;
+use crate::transfer::Watchdog;
+use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
+use beanpole_admin::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
+use beanpole_protocol::{Command, CommandName, Reply, TubeName};
+
+/// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
+const REPLY_LIMIT: Duration = Duration::from_secs(30);
+
+/// A connection that asks.
+pub(super) struct Server {
+    ports: ClientPorts,
+    connection: Connection,
+    watchdog: Watchdog,
+}
+
+impl Server {
+    pub(super) fn connect(ports: &ClientPorts, watchdog: &Watchdog) -> Result<Self, MoveError> {
+        let server = watchdog.wait_for(&ports.name, || Self::connect_within(ports, REPLY_LIMIT))?;
+        Ok(Self { watchdog: watchdog.clone(), ..server })
+    }
+
+    /// The limit applies to connecting, and to each reply.
+    pub(super) fn connect_within(ports: &ClientPorts, limit: Duration) -> Result<Self, MoveError> {
+        let address = &ports.name;
+        let connection = Connection::open(ports, limit)
+            .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
+        Ok(Self { ports: ports.clone(), connection, watchdog: Watchdog::default() })
+    }
+
+    pub(super) fn ports(&self) -> &ClientPorts {
+        &self.ports
+    }
+
+    /// Its address as `--from` takes it.
+    pub(super) fn typed_address(&self) -> String {
+        format!("{}{}", if self.ports.tls.is_some() { "tls:" } else { "" }, self.ports.name)
+    }
+
+    /// Sends a command and waits for the reply.
+    pub(super) fn ask(&mut self, command: &Command) -> Result<Reply, MoveError> {
+        let mut replies = self.ask_all(std::slice::from_ref(command))?;
+        Ok(replies.remove(0))
+    }
+
+    /// Sends commands together and waits for all replies.
+    pub(super) fn ask_all(&mut self, commands: &[Command]) -> Result<Vec<Reply>, MoveError> {
+        let replies =
+            self.watchdog.wait_for(&self.ports.name, || self.connection.ask_all(commands));
+        replies.map_err(|source| {
+            let address = self.ports.name.clone();
+            // A new connection would get the same reply.
+            match source.downcast::<DamagedJob>() {
+                Ok(job) => MoveError::Refused {
+                    address,
+                    command: CommandName::Peek,
+                    reply: job.to_string(),
+                },
+                Err(source) => MoveError::Server { address, source },
+            }
+        })
+    }
+
+    /// Has later puts and peeks be about a tube.
+    pub(super) fn use_tube(&mut self, tube: &TubeName) -> Result<(), MoveError> {
+        let command = Command::Use(tube.clone());
+        match self.ask(&command)? {
+            Reply::Using(_) => Ok(()),
+            reply => Err(self.refused_in(tube, &command, &reply)),
+        }
+    }
+
+    /// Sends the [declaration](probe::declaration).
+    pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
+        let commands = probe::declaration();
+        match &self.ask_all(&commands)?[0] {
+            Reply::Watching(_) | Reply::UnknownCommand => Ok(()),
+            reply => Err(self.refused(&commands[0], reply)),
+        }
+    }
+
+    /// Fails if an interrupted move has staged jobs here, which puts could bring again.
+    pub(super) fn require_no_interrupted_move(&mut self) -> Result<(), MoveError> {
+        let command = Command::StatsTube(probe::marker());
+        for _ in 0..LOOKS_MAX {
+            match self.permitted_fields(&command)?.as_ref().and_then(StagedMove::read) {
+                None => break,
+                Some(StagedMove::Running) => std::thread::sleep(LOOK_PAUSE),
+                Some(StagedMove::Interrupted) => {
+                    let (address, reply) = (self.ports.name.clone(), INTERRUPTED_MOVE.to_owned());
+                    return Err(MoveError::Refused { address, command: command.name(), reply });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails as a put would if the server is known to be draining.
+    pub(super) fn require_not_draining(&mut self) -> Result<(), MoveError> {
+        match self.permitted_field(&Command::Stats, "draining")?.as_deref() {
+            Some("true") => Err(self.refused(&probe::job(), &Reply::Draining)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless a job of the tube in use can be reserved now, which burying needs.
+    pub(super) fn require_reservation(&mut self, tube: &TubeName) -> Result<(), MoveError> {
+        // Without the permission `work`, the probe could not be deleted.
+        if !self.may_watch(tube)? {
+            return Err(self.refused_in(
+                tube,
+                &Command::Watch(tube.clone()),
+                &Reply::UnknownCommand,
+            ));
+        }
+        let id = match self.ask(&probe::job())? {
+            Reply::Inserted(id) => id,
+            // A full tube still accepts repeated puts, and refuses the others itself. Only a probe shows the
+            // permission for `default`.
+            Reply::OutOfMemory if !probe::is_always_watchable(tube) => return Ok(()),
+            reply => return Err(self.refused_in(tube, &probe::job(), &reply)),
+        };
+        let commands = [Command::ReserveJob(id), Command::Delete(id)];
+        match &self.ask_all(&commands)?[..] {
+            [Reply::Reserved { .. }, Reply::Deleted] => Ok(()),
+            [reply, Reply::Deleted] => Err(self.refused_in(tube, &commands[0], reply)),
+            replies => {
+                Err(self.refused_with(&probe::leftover(tube, id), &commands[1], &replies[1]))
+            }
+        }
+    }
+
+    fn may_watch(&mut self, tube: &TubeName) -> Result<bool, MoveError> {
+        let replies =
+            self.ask_all(&[Command::Watch(tube.clone()), Command::Ignore(tube.clone())])?;
+        Ok(replies[0] != Reply::UnknownCommand)
+    }
+
+    /// Sends `reserve-job`. Returns its reply between the job's statistics from before and after it.
+    pub(super) fn reserve_with_stats(
+        &mut self,
+        id: u64,
+    ) -> Result<(Fields, Reply, Fields), MoveError> {
+        let stats = Command::StatsJob(id);
+        let replies = self.ask_all(&[stats.clone(), Command::ReserveJob(id), stats.clone()])?;
+        let [before, reply, after] = replies.try_into().expect("each command has one reply");
+        let fields = |reply| self.yaml(&stats, reply).map(|yaml| Fields::read(&yaml));
+        Ok((fields(before)?, reply, fields(after)?))
+    }
+
+    /// The statistics of jobs, which are empty for those that do not exist.
+    pub(super) fn job_stats(&mut self, ids: &[u64]) -> Result<Vec<Fields>, MoveError> {
+        self.all_fields(&Vec::from_iter(ids.iter().copied().map(Command::StatsJob)))
+    }
+
+    /// Sends a command for each job. Returns its reply, with the job's statistics from just before it.
+    pub(super) fn with_stats(
+        &mut self,
+        ids: &[u64],
+        command: fn(u64) -> Command,
+    ) -> Result<Vec<(Fields, Reply)>, MoveError> {
+        let commands =
+            Vec::from_iter(ids.iter().flat_map(|id| [Command::StatsJob(*id), command(*id)]));
+        let (mut replies, mut pairs) = (self.ask_all(&commands)?.into_iter(), Vec::new());
+        while let (Some(stats), Some(reply)) = (replies.next(), replies.next()) {
+            pairs.push((Fields::read(&self.yaml(&commands[0], stats)?), reply));
+        }
+        Ok(pairs)
+    }
+
+    /// Like [`Self::fields`], for several commands.
+    pub(super) fn all_fields(&mut self, commands: &[Command]) -> Result<Vec<Fields>, MoveError> {
+        let replies = self.ask_all(commands)?;
+        let fields = |(command, reply)| self.yaml(command, reply).map(|yaml| Fields::read(&yaml));
+        commands.iter().zip(replies).map(fields).collect()
+    }
+
+    /// Asks for a mapping, which is empty if its job or tube is gone.
+    pub(super) fn fields(&mut self, command: &Command) -> Result<Fields, MoveError> {
+        self.text(command).map(|yaml| Fields::read(&yaml))
+    }
+
+    /// Like [`Self::fields`], but `None` without the permission for `command`.
+    pub(super) fn permitted_fields(
+        &mut self,
+        command: &Command,
+    ) -> Result<Option<Fields>, MoveError> {
+        match self.ask(command)? {
+            Reply::UnknownCommand => Ok(None),
+            reply => self.yaml(command, reply).map(|yaml| Some(Fields::read(&yaml))),
+        }
+    }
+
+    /// The pool of a tube, which a beanpole tells a declared mover.
+    pub(super) fn pool_of(&mut self, tube: &TubeName) -> Result<Option<TubeName>, MoveError> {
+        let stats = self.fields(&Command::StatsTube(tube.clone()))?;
+        Ok(TubeName::new(stats.text("pool").as_bytes()).ok())
+    }
+
+    /// The id of the cluster or single server, which beanpole 0.4.0 and later tell a declared mover.
+    /// Of an older server, the id of its process, which differs between members.
+    pub(super) fn queue_id(&mut self) -> Result<Option<String>, MoveError> {
+        self.ask_all(&probe::declaration())?;
+        match self.permitted_field(&Command::StatsTube(probe::marker()), "queue")? {
+            None => self.permitted_field(&Command::Stats, "id"),
+            id => Ok(id),
+        }
+    }
+
+    fn permitted_field(
+        &mut self,
+        command: &Command,
+        key: &str,
+    ) -> Result<Option<String>, MoveError> {
+        let fields = self.permitted_fields(command)?;
+        Ok(fields.map(|fields| fields.text(key).to_owned()).filter(|text| !text.is_empty()))
+    }
+
+    /// All tubes.
+    pub(super) fn tubes(&mut self) -> Result<Vec<TubeName>, MoveError> {
+        let yaml = self.text(&Command::ListTubes)?;
+        Ok(tube_names(&yaml))
+    }
+
+    /// The error for a reply that ends the work.
+    pub(super) fn refused(&self, command: &Command, reply: &Reply) -> MoveError {
+        let mut line = BytesMut::new();
+        reply.encode_line(&mut line);
+        MoveError::Refused {
+            address: self.ports.name.clone(),
+            command: command.name(),
+            reply: String::from_utf8_lossy(line.trim_ascii_end()).into_owned(),
+        }
+    }
+
+    /// Like [`Self::refused`], and names the tube.
+    pub(super) fn refused_in(
+        &self,
+        tube: &TubeName,
+        command: &Command,
+        reply: &Reply,
+    ) -> MoveError {
+        self.refused_with(&format!("tube {tube}"), command, reply)
+    }
+
+    fn refused_with(&self, detail: &str, command: &Command, reply: &Reply) -> MoveError {
+        let mut error = self.refused(command, reply);
+        if let MoveError::Refused { reply, .. } = &mut error {
+            *reply = format!("{reply} ({detail})");
+        }
+        error
+    }
+
+    fn text(&mut self, command: &Command) -> Result<String, MoveError> {
+        let reply = self.ask(command)?;
+        self.yaml(command, reply)
+    }
+
+    fn yaml(&self, command: &Command, reply: Reply) -> Result<String, MoveError> {
+        match reply {
+            Reply::Ok(yaml) => Ok(String::from_utf8_lossy(&yaml).into_owned()),
+            Reply::NotFound => Ok(String::new()),
+            reply => Err(self.refused(command, &reply)),
+        }
+    }
+}

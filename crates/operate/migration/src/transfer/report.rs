@@ -1,0 +1,371 @@
+//! Tells the operator how far a transfer is, which jobs need attention, and what both ends have afterwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal, Write, stderr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use roaring::RoaringTreemap;
+use serde_json::{Value, json};
+
+use beanpole_admin::plain::{ClientPorts, Connection, Fields};
+use beanpole_admin::table::aligned;
+use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
+use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_system::clock::{SystemClock, since_boot};
+use beanpole_system::progress::{Progress, say};
+
+/// What every transfer into a running queue says first.
+pub(crate) const NEW_IDS: &str = "Jobs get new ids, and their ages and counters are reset.\n\
+     An id that an application has saved can name another job afterwards. Only `beanpole import --data-dir` keeps ids.";
+
+/// A warning whose cause lasts is repeated after this time.
+pub(crate) const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The most tubes that one warning names.
+const NAMED_TUBES_MAX: usize = 10;
+
+/// The most ids in each list of the JSON result. The warnings have all of them.
+const LISTED_IDS_MAX: usize = 10_000;
+
+/// How long the summary waits for the target.
+const SUMMARY_LIMIT: Duration = Duration::from_secs(5);
+
+/// The states in which a job can be transferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Ready,
+    Buried,
+    Delayed,
+}
+
+/// Numbers of jobs, by tube and state.
+pub(crate) type Counts = BTreeMap<(TubeName, State), u64>;
+
+/// What a command has done so far.
+pub(crate) struct Report {
+    /// `moved` or `imported`.
+    verb: &'static str,
+    progress: Progress,
+    arrived: Counts,
+    total: u64,
+    /// When the remaining jobs were counted, the total at that time, and their number.
+    outlook: (Duration, u64, u64),
+    refused: RoaringTreemap,
+    /// The tubes whose remaining jobs were reported recently, with the boot time of that.
+    blocked: BTreeMap<TubeName, Duration>,
+    /// The tubes whose current pause was reported.
+    paused: BTreeSet<TubeName>,
+    may_run_twice: Vec<u64>,
+}
+
+/// One line of the summary.
+struct Row<'a> {
+    tube: &'a TubeName,
+    state: State,
+    arrived: u64,
+    at_source: u64,
+    at_target: Option<u64>,
+}
+
+impl State {
+    pub(crate) const ALL: [Self; 3] = [Self::Ready, Self::Buried, Self::Delayed];
+
+    pub(crate) fn of(job: &StagingJob) -> Self {
+        match (job.is_buried, job.delay) {
+            (true, _) => Self::Buried,
+            (false, 0) => Self::Ready,
+            (false, _) => Self::Delayed,
+        }
+    }
+
+    /// The key of `stats` and `stats-tube` that counts such jobs.
+    pub(crate) fn key(self) -> &'static str {
+        ["current-jobs-ready", "current-jobs-buried", "current-jobs-delayed"][self as usize]
+    }
+
+    /// Its name in `stats-job`.
+    pub(crate) fn name(self) -> &'static str {
+        self.key().trim_start_matches("current-jobs-")
+    }
+
+    /// The command that finds the next such job.
+    pub(crate) fn peek(self) -> Command {
+        [Command::PeekReady, Command::PeekBuried, Command::PeekDelayed][self as usize].clone()
+    }
+}
+
+impl Report {
+    pub(crate) fn new(verb: &'static str) -> Self {
+        let progress = Progress::new(Arc::new(SystemClock::new(None)));
+        let (arrived, total, outlook, refused, blocked, paused, may_run_twice) = Default::default();
+        Self { verb, progress, arrived, total, outlook, refused, blocked, paused, may_run_twice }
+    }
+
+    /// How many jobs have arrived.
+    pub(crate) fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// Sets the number of jobs that remain.
+    pub(crate) fn expect(&mut self, jobs: u64) {
+        self.outlook = (since_boot(), self.total, jobs);
+    }
+
+    pub(crate) fn arrived(&mut self, tube: &TubeName, state: State, jobs: u64) {
+        if jobs == 0 {
+            return;
+        }
+        *self.arrived.entry((tube.clone(), state)).or_default() += jobs;
+        self.total += jobs;
+        self.progress.tell(|| {
+            let (since, before, expected) = self.outlook;
+            let (done, time) = (self.total - before, since_boot().saturating_sub(since));
+            progress_line(
+                self.verb,
+                self.total,
+                expected.saturating_sub(done),
+                time.div_f64(done as f64),
+            )
+        });
+    }
+
+    /// Names a job that stays at the source. Of a tube without room, only the first one is named.
+    pub(crate) fn refused(&mut self, id: u64, tube: &TubeName, why: StagingRefusal) {
+        let verb = self.verb;
+        if why == StagingRefusal::TooBig {
+            if self.refused.insert(id) {
+                warn(&format!("job {id} of tube {tube} is not {verb}, because {why}"));
+            }
+        } else if self.is_warning_due(tube) {
+            self.refused.insert(id);
+            warn(&format!(
+                "job {id} and the remaining jobs of tube {tube} are not {verb}, because {why}"
+            ));
+        }
+    }
+
+    /// Tells of jobs that a refused one hides.
+    pub(crate) fn not_found(&mut self, tube: &TubeName, jobs: u64) {
+        if jobs > 0 && self.is_warning_due(tube) {
+            warn(&format!(
+                "tube {tube} has jobs that cannot be found behind one that is too big: {jobs}. Delete that job, or raise -z"
+            ));
+        }
+    }
+
+    /// Tells of a tube whose jobs the source does not hand out for now.
+    pub(crate) fn withheld(&mut self, tube: &TubeName, cause: &str) {
+        if self.is_warning_due(tube) {
+            warn(&format!(
+                "the jobs of tube {tube} are not moving, and the command keeps trying: {cause}"
+            ));
+        }
+    }
+
+    fn is_warning_due(&mut self, tube: &TubeName) -> bool {
+        let now = since_boot();
+        let is_recent = |warned: &Duration| now < *warned + REMINDER_INTERVAL;
+        let is_due = !self.blocked.get(tube).is_some_and(is_recent);
+        if is_due {
+            self.blocked.retain(|_, warned| is_recent(warned));
+            self.blocked.insert(tube.clone(), now);
+        }
+        is_due
+    }
+
+    /// Takes all paused tubes of the source, with the seconds that are left, and names the new ones.
+    pub(crate) fn paused(&mut self, tubes: &BTreeMap<TubeName, u64>) {
+        let new = Vec::from_iter(tubes.iter().filter(|(tube, _)| !self.paused.contains(*tube)));
+        if let Some((first, seconds)) = new.first() {
+            warn(&format!(
+                "these tubes are paused at the source: {}. A pause is not moved, so workers of the target get their jobs at \
+                 once, unless you pause them there too, for example with `beanpole tube pause '{first}' --for {seconds}s`",
+                some_of(&Vec::from_iter(new.iter().map(|(tube, _)| tube.to_string())))
+            ));
+        }
+        self.paused = tubes.keys().cloned().collect();
+    }
+
+    /// Names the jobs of an interrupted batch that a worker may have finished at the source.
+    pub(crate) fn may_run_twice(&mut self, jobs: &[&StagingJob]) {
+        for jobs in jobs.chunk_by(|one, next| one.tube == next.tube) {
+            warn(&format!(
+                "an interrupted batch of tube {} is being completed. If a client of the source has finished or deleted \
+                 any of these jobs since the interruption, or the source's clock was set back, it may run twice. \
+                 Their ids at the source: {}",
+                jobs[0].tube,
+                listed(jobs.iter().map(|job| job.id))
+            ));
+        }
+        self.note_doubt(jobs.iter().map(|job| job.id));
+    }
+
+    /// Names the jobs of a transfer by puts that a failed connection may have left on both servers.
+    pub(crate) fn may_exist_twice(&mut self, tube: &TubeName, ids: &[u64]) {
+        warn(&format!(
+            "a connection failed while jobs of tube {tube} were in transit, so they may be on both servers, and run twice. \
+             Keep workers away from the source until the move has finished. If the command ends, repeat it unchanged within \
+             ten minutes: a beanpole target then recognizes these jobs. Their ids at the source: {}",
+            listed(ids.iter().copied())
+        ));
+        self.note_doubt(ids.iter().copied());
+    }
+
+    fn note_doubt(&mut self, ids: impl Iterator<Item = u64>) {
+        self.may_run_twice.extend(ids.take(LISTED_IDS_MAX - self.may_run_twice.len()));
+    }
+
+    /// Names tubes whose jobs no worker could get at the target.
+    pub(crate) fn uncovered(tubes: &[String]) {
+        let Some(first) = tubes.first() else { return };
+        let names = some_of(tubes);
+        warn(&format!(
+            "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
+             Invite an agent with it, or run `beanpole token set NAME --allow 'work={first}' ..` with all other permissions \
+             that the agent has now, because the command replaces them"
+        ));
+    }
+
+    /// Compares both ends. Adds that to the JSON `result`, and returns it as a table.
+    pub(crate) fn summary(
+        &self,
+        at_source: &Counts,
+        target: &ClientPorts,
+        result: &mut Value,
+    ) -> String {
+        self.progress.end();
+        let lines: BTreeSet<_> = self.arrived.keys().chain(at_source.keys()).collect();
+        let lines = Vec::from_iter(lines);
+        let mut at_target = counts_at(target, &lines).into_iter();
+        let rows = lines.iter().map(|line| {
+            let [arrived, at_source] =
+                [&self.arrived, at_source].map(|counts| counts.get(line).copied().unwrap_or(0));
+            Row {
+                tube: &line.0,
+                state: line.1,
+                arrived,
+                at_source,
+                at_target: at_target.next().flatten(),
+            }
+        });
+        let rows = Vec::from_iter(rows);
+        result["summary"] = rows.iter().map(Row::json).collect();
+        result["refused"] = self.refused.iter().take(LISTED_IDS_MAX).collect();
+        result["may_run_twice"] = self.may_run_twice.clone().into();
+        let headings = ["TUBE", "STATE", &self.verb.to_uppercase(), "AT SOURCE", "AT TARGET"]
+            .map(str::to_owned);
+        let table: Vec<_> = std::iter::once(headings).chain(rows.iter().map(Row::cells)).collect();
+        if rows.is_empty() { String::new() } else { aligned(&table) + "\n" }
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        self.progress.end();
+    }
+}
+
+impl Row<'_> {
+    fn cells(&self) -> [String; 5] {
+        let Self { tube, state, arrived, at_source, at_target } = self;
+        let at_target = at_target.map_or_else(|| "-".to_owned(), |jobs| jobs.to_string());
+        [
+            tube.to_string(),
+            state.name().to_owned(),
+            arrived.to_string(),
+            at_source.to_string(),
+            at_target,
+        ]
+    }
+
+    fn json(&self) -> Value {
+        let Self { tube, state, arrived, at_source, at_target } = self;
+        json!({"tube": tube.as_str(), "state": state.name(), "arrived": arrived, "at_source": at_source, "at_target": at_target})
+    }
+}
+
+/// Prints a warning at once, so that it is not lost if the command is killed. It replaces a progress line.
+pub(crate) fn warn(text: &str) {
+    let erase = if stderr().is_terminal() { "\r\x1b[K" } else { "" };
+    say(&format!("{erase}warning: {text}\n"));
+}
+
+/// Job ids for a message.
+pub(crate) fn listed(ids: impl IntoIterator<Item = u64>) -> String {
+    Vec::from_iter(ids.into_iter().map(|id| id.to_string())).join(", ")
+}
+
+fn some_of(tubes: &[String]) -> String {
+    match tubes.split_at(tubes.len().min(NAMED_TUBES_MAX)) {
+        (named, []) => named.join(", "),
+        (named, others) => format!("{} and {} more", named.join(", "), others.len()),
+    }
+}
+
+/// Says that the target cannot stage jobs, and how to repeat the command. With JSON, `out` is only for the result.
+pub(crate) fn announce_at_least_once(
+    has_member: bool,
+    how_to_repeat: &str,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let remedy = match has_member {
+        true => {
+            "the target needs level 5 (`beanpole cluster finish-upgrade`), and you need the permission admin there"
+        }
+        false => {
+            "run it on a member of the target or with an administrator's profile, and leave out the target's address"
+        }
+    };
+    let text = format!(
+        "This transfer is at least once: if it is killed or loses a connection, up to 256 jobs may arrive twice or become \
+         ready early. For exactly once, {remedy}.\n{how_to_repeat}\n"
+    );
+    if is_json {
+        say(&text);
+        return Ok(());
+    }
+    out.write_all(text.as_bytes())
+}
+
+fn progress_line(verb: &str, done: u64, left: u64, per_job: Duration) -> String {
+    let time = match (per_job.as_secs_f64() * left as f64).ceil() as u64 {
+        0 => return format!("{verb} {done} jobs"),
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds.div_ceil(60)),
+    };
+    format!("{verb} {done} of {} jobs, about {time} left", done + left)
+}
+
+/// The numbers of jobs at a server, as far as it answers. The work is done, so a failure here is no error.
+fn counts_at(ports: &ClientPorts, lines: &[&(TubeName, State)]) -> Vec<Option<u64>> {
+    let mut counts = Vec::new();
+    let Ok(mut connection) = Connection::open(ports, SUMMARY_LIMIT) else { return counts };
+    for lines in lines.chunks(STAGING_ITEMS_MAX) {
+        let commands: Vec<_> =
+            lines.iter().map(|(tube, _)| Command::StatsTube(tube.clone())).collect();
+        let Ok(replies) = connection.ask_all(&commands) else { break };
+        counts.extend(lines.iter().zip(replies).map(|((_, state), reply)| match reply {
+            Reply::Ok(yaml) => {
+                Some(Fields::read(&String::from_utf8_lossy(&yaml)).number(state.key()))
+            }
+            Reply::NotFound => Some(0),
+            _ => None,
+        }));
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_progress_line_has_the_remaining_time() {
+        let line = |left| progress_line("moved", 10, left, Duration::from_millis(500));
+        assert_eq!(line(0), "moved 10 jobs");
+        assert_eq!(line(5), "moved 10 of 15 jobs, about 3 s left");
+        assert_eq!(line(590), "moved 10 of 600 jobs, about 5 min left");
+    }
+}
