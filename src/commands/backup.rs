@@ -106,9 +106,6 @@ impl Arguments {
             ));
         }
         let member = target.member();
-        report(
-            backup::back_up_and_prune(&member, (&to, self.keep), self.stale, &mut out),
-            self.json,
-        )
+        report(backup::back_up(&member, &to, self.keep, self.stale, &mut out), self.json)
     }
 }

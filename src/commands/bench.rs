@@ -54,10 +54,14 @@ pub(super) struct Arguments {
 
 impl Arguments {
     pub(super) fn run(self) -> Step {
-        let mut plan =
-            Plan::new(self.address, self.tube, self.rate, Duration::from_secs(self.seconds));
-        plan.connections = self.connections.into();
-        plan.size_bytes = usize::try_from(self.size).unwrap_or(usize::MAX);
+        let plan = Plan {
+            address: self.address,
+            tube: self.tube,
+            pace: self.rate,
+            duration: Duration::from_secs(self.seconds),
+            connections: self.connections.into(),
+            size_bytes: usize::try_from(self.size).unwrap_or(usize::MAX),
+        };
         open_files::raise_limit();
         stop_on_signal("stopping after the last jobs. A second Ctrl-C leaves them in the tube")?;
         let show = |line: &str| if self.json { say_now(line) } else { print(&format!("{line}\n")) };

@@ -14,9 +14,8 @@ use super::connection::{
 };
 use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
 use super::values::NEEDLESS_YES_HELP;
-use beanpole_config::{path_parser, read_dialled};
-use beanpole_migration::import::{Options, Order};
-use beanpole_migration::transfer::Failure;
+use beanpole_config::{JOB_SIZE_MAX_LIMIT, path_parser, read_dialled};
+use beanpole_migration::import::Order;
 use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
 
@@ -114,14 +113,13 @@ impl Arguments {
             is_dry_run: self.dry_run,
             skips_damaged: self.skip_damaged,
             is_json: self.json,
+            member: member.as_ref(),
+            allows_duplicates: self.allow_duplicates,
+            job_size_max: JOB_SIZE_MAX_LIMIT,
         };
-        let mut options = Options::default();
-        (options.member, options.allows_duplicates) = (member.as_ref(), self.allow_duplicates);
-        order.run_with(&options, &mut stdout().lock()).map_err(|error| match &error {
-            Failure::Command(cause) if cause.is_about_the_directory() => {
-                end(EXIT_DATA_DIR, Chain(&error))
-            }
-            _ => failed(Chain(&error)),
+        order.run(&mut stdout().lock()).map_err(|error| match error.is_about_the_directory() {
+            true => end(EXIT_DATA_DIR, Chain(&error)),
+            false => failed(Chain(&error)),
         })?;
         host.iter().try_for_each(HostLock::give_queue_to_owner).map_err(failed)
     }

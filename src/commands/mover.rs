@@ -1,6 +1,7 @@
 //! `beanpole move`.
 
 use std::io::{Write, stdout};
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use super::interrupt::{IS_STOPPED, stop_on_signal};
 use super::values::{NEEDLESS_YES_HELP, read_tube};
 use beanpole_admin::plain::ClientPorts;
 use beanpole_admin::{AtMember, Client};
-use beanpole_migration::mover::{MoveError, Options, Order, finish_without_source};
-use beanpole_migration::transfer::{Failure, Routes, TransferError};
+use beanpole_migration::mover::{MoveError, Order, finish_without_source};
+use beanpole_migration::transfer::{Routes, TransferError};
 use beanpole_protocol::TubeName;
 
 /// How often `--follow` refreshes the members and the certificate of its profile.
@@ -82,20 +83,26 @@ impl Arguments {
             None => remote.cluster_ports(&local).map(|(ports, member)| (ports, Some(member))),
         };
         let ((from, source), (to, member)) = (ports(sides[0])?, ports(sides[1])?);
-        let order = Order { from, to, tubes: &self.tube, is_dry_run: self.dry_run, is_json: json };
         let sides = [
-            Side { typed: self.from, first: order.from.clone() },
-            Side { typed: self.to, first: order.to.clone() },
+            Side { typed: self.from, first: from.clone() },
+            Side { typed: self.to, first: to.clone() },
         ];
         let routes = self.follow.then(|| follow_routes(remote, sides)).transpose()?;
-        let mut options = Options::default();
-        options.routes = routes.as_ref();
-        (options.member, options.follows, options.resumes) =
-            (member.as_ref(), self.follow, self.resume.as_deref());
+        let order = Order {
+            from,
+            to,
+            tubes: &self.tube,
+            is_dry_run: self.dry_run,
+            is_json: json,
+            member: member.as_ref(),
+            follows: self.follow,
+            resumes: self.resume.as_deref(),
+            routes: routes.as_ref(),
+        };
         if !self.dry_run {
             stop_on_signal("stopping after the jobs in transit")?;
         }
-        order.run_with(&options, &mut stdout().lock(), &IS_STOPPED).or_else(fail)?;
+        order.run(&mut stdout().lock(), &IS_STOPPED).map_err(fail)?;
         // An operator who empties a cluster must not leave jobs behind that no client can see.
         let status = source
             .filter(|_| !self.dry_run)
@@ -116,7 +123,7 @@ impl Arguments {
             return Err(usage("--follow and --tube need --from"));
         }
         let member = self.connection.target()?.member();
-        let jobs = finish_without_source(&member, name).or_else(|error| fail(error.into()))?;
+        let jobs = finish_without_source(&member, name).map_err(fail)?;
         let result = match self.connection.json {
             true => {
                 serde_json::json!({"jobs": jobs, "reserved": 0, "is_dry_run": false}).to_string()
@@ -170,13 +177,13 @@ fn follow_routes(remote: RemoteArguments, [from, to]: [Side; 2]) -> Step<watch::
     started.map(|_| routes).map_err(|error| failed(format!("cannot start a thread: {error}")))
 }
 
-fn fail<T>(error: Failure<MoveError>) -> Step<T> {
-    Err(match error {
-        Failure::Command(MoveError::Server { .. }) => end(
+fn fail(error: MoveError) -> ExitCode {
+    match error {
+        MoveError::Server { .. } => end(
             EXIT_NOBODY,
             format!("{error}. Check the address and the server, and repeat the command"),
         ),
-        Failure::Transfer(TransferError::Unreachable(_)) => end(EXIT_NOBODY, error),
+        MoveError::Transfer(TransferError::Unreachable(_)) => end(EXIT_NOBODY, error),
         _ => failed(error),
-    })
+    }
 }

@@ -55,7 +55,6 @@ impl Arguments {
             (target.as_ref().map(Target::member), Duration::from_secs(self.every));
         let order = Order { ports, member, every, is_once: self.once, is_json: self.json };
         order.run(&mut stdout().lock()).map_err(|error| match error {
-            TopError::Config(_) => usage(error),
             TopError::Silent { .. } => end(EXIT_NOBODY, error),
             TopError::Terminal(_) => failed(error),
         })

@@ -23,7 +23,7 @@ const READ_BYTES: usize = 64 << 10;
 /// A reply has a body without its end. beanstalkd serves such a job if it was killed while writing it to the binlog.
 #[derive(Debug, thiserror::Error)]
 #[error("an incomplete body for job {0}")]
-pub struct DamagedJob(u64);
+pub struct DamagedJob(pub u64);
 
 /// The id in the first line of a reply that has a job.
 fn job_of(line: &[u8]) -> Option<u64> {

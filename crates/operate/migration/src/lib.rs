@@ -3,7 +3,7 @@
 //! [`import`] reads the `binlog` of a stopped beanstalkd. [`mover`] takes the jobs of a running server through the client
 //! protocol. Both use [`transfer`] to bring jobs into a running cluster exactly once.
 
-pub mod binlog;
+mod binlog;
 pub mod import;
 pub mod mover;
 pub mod transfer;

@@ -26,21 +26,21 @@ const LAST_WINDOW_BYTES: usize = 4 << 10;
 
 /// A job as beanstalkd has it after a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Job {
+pub(crate) struct Job {
     /// What the last record says.
-    pub facts: Facts,
+    pub(crate) facts: Facts,
     /// Its tube.
-    pub tube: TubeName,
+    pub(crate) tube: TubeName,
     /// Buried jobs are in this order. It is less than [`Log::bytes`].
-    pub order: u64,
+    pub(crate) order: u64,
     /// The length of the body, bytes.
-    pub body_bytes: u64,
+    pub(crate) body_bytes: u64,
     /// The body; empty if bodies are not read.
-    pub body: Bytes,
+    pub(crate) body: Bytes,
 }
 
 /// The jobs of a log, roughly in the order in which they were put.
-pub struct Jobs<'a> {
+pub(crate) struct Jobs<'a> {
     survey: &'a Survey,
     log: &'a Log,
     has_bodies: bool,
@@ -56,7 +56,7 @@ pub struct Jobs<'a> {
 
 /// Where the records of a job are in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Followed {
+pub(super) struct Followed {
     /// The first one: beanstalkd lists jobs in this order.
     first: u64,
     /// The last one with the body.
@@ -84,11 +84,11 @@ struct Cursor<'a> {
 
 impl Log {
     /// The jobs that beanstalkd has after a restart.
-    pub fn jobs<'a>(&'a self, survey: &'a Survey, has_bodies: bool) -> Jobs<'a> {
+    pub(crate) fn jobs<'a>(&'a self, survey: &'a Survey, has_bodies: bool) -> Jobs<'a> {
         self.jobs_in_parts(survey, has_bodies, FOLLOWED_MAX)
     }
 
-    pub(crate) fn jobs_in_parts<'a>(
+    pub(super) fn jobs_in_parts<'a>(
         &'a self,
         survey: &'a Survey,
         has_bodies: bool,
@@ -118,12 +118,12 @@ impl Iterator for Jobs<'_> {
 
 impl Jobs<'_> {
     /// Makes [`Self::read`] cheap for records that do not follow each other.
-    pub(crate) fn for_random_access(mut self) -> Self {
+    pub(super) fn for_random_access(mut self) -> Self {
         self.full.window_bytes = LAST_WINDOW_BYTES;
         self
     }
 
-    pub(crate) fn advance(&mut self) -> Result<Option<(Job, Followed)>, LogError> {
+    pub(super) fn advance(&mut self) -> Result<Option<(Job, Followed)>, LogError> {
         loop {
             if let Some(followed) = self.found.next() {
                 return Ok(Some((self.read(followed)?, followed)));
@@ -156,7 +156,7 @@ impl Jobs<'_> {
         self.followers.from = to.unwrap_or_default();
     }
 
-    pub(crate) fn read(&mut self, followed: Followed) -> Result<Job, LogError> {
+    pub(super) fn read(&mut self, followed: Followed) -> Result<Job, LogError> {
         let Followed { first, full, last } = followed;
         let (record, window) = self.full.at(full)?;
         let mut job = Job::read(window, &record, first, self.has_bodies)?;

@@ -22,13 +22,13 @@ const OLD_TTR_MIN_NANOS: u64 = 1000;
 
 /// How one kind of beanstalkd writes records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(super) struct Layout {
     /// The version in the first bytes of a file.
-    pub(crate) version: u32,
+    pub(super) version: u32,
     /// The length of the number before the tube's name, bytes.
-    pub(crate) prefix_bytes: usize,
+    pub(super) prefix_bytes: usize,
     /// The length of the struct, bytes.
-    pub(crate) facts_bytes: usize,
+    pub(super) facts_bytes: usize,
     /// A unit of the times in it, nanoseconds.
     unit_nanos: u64,
     offsets: Offsets,
@@ -46,7 +46,7 @@ struct Offsets {
 }
 
 /// All known layouts. Where nothing else decides, the first one of a version is used.
-pub(crate) const LAYOUTS: [Layout; 5] = [
+pub(super) const LAYOUTS: [Layout; 5] = [
     layout(7, 4, 80, ALIGNED),
     layout(7, 4, 72, PACKED),
     layout(5, 8, 77, ALIGNED),
@@ -59,34 +59,32 @@ const fn layout(version: u32, prefix_bytes: usize, facts_bytes: usize, offsets: 
     Layout { version, prefix_bytes, facts_bytes, unit_nanos, offsets }
 }
 
-/// What a record says about its job.
+/// What a record says about its job. The fields without a comment are those of `stats-job`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the other fields are those of `stats-job`")]
-pub struct Facts {
-    pub id: u64,
-    pub priority: u32,
+pub(crate) struct Facts {
+    pub(crate) id: u64,
+    pub(crate) priority: u32,
     /// Seconds.
-    pub delay: u32,
+    pub(crate) delay: u32,
     /// Seconds.
-    pub ttr: u32,
+    pub(crate) ttr: u32,
     /// The length of the body with its CR LF, bytes.
-    pub(crate) body_bytes: u32,
+    pub(super) body_bytes: u32,
     /// Since 1970, nanoseconds.
-    pub created: u64,
+    pub(crate) created: u64,
     /// When a delayed job becomes ready, since 1970, nanoseconds. Means nothing for others.
-    pub deadline: u64,
-    pub reserves: u32,
-    pub timeouts: u32,
-    pub releases: u32,
-    pub buries: u32,
-    pub kicks: u32,
-    pub state: State,
+    pub(crate) deadline: u64,
+    pub(crate) reserves: u32,
+    pub(crate) timeouts: u32,
+    pub(crate) releases: u32,
+    pub(crate) buries: u32,
+    pub(crate) kicks: u32,
+    pub(crate) state: State,
 }
 
 /// The state of a job after a restart of beanstalkd: a reserved job is ready again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "they are the states of the protocol")]
-pub enum State {
+pub(crate) enum State {
     Deleted,
     Ready,
     Delayed,
@@ -99,7 +97,7 @@ impl Layout {
     /// # Errors
     ///
     /// What is wrong with it.
-    pub(crate) fn facts(&self, bytes: &[u8]) -> Result<Facts, &'static str> {
+    pub(super) fn facts(&self, bytes: &[u8]) -> Result<Facts, &'static str> {
         let at = &self.offsets;
         let id = u64_at(bytes, 0);
         if !(1..=ID_MAX).contains(&id) {

@@ -15,36 +15,36 @@ const NAME: &str = "binlog.";
 const LOCK_NAME: &str = "lock";
 
 /// Records begin after the version.
-pub(crate) const VERSION_BYTES: u64 = 4;
+pub(super) const VERSION_BYTES: u64 = 4;
 
 /// How much is searched for zeros at once, bytes.
 const ZEROS_BYTES: u64 = 1 << 16;
 
 /// Told how many bytes of how many have been read.
-pub type Progress = Box<dyn Fn(u64, u64)>;
+pub(crate) type Progress = Box<dyn Fn(u64, u64)>;
 
 /// The log of a beanstalkd that does not run. None can start in the directory until this is dropped.
-pub struct Log {
-    pub(crate) files: Vec<LogFile>,
-    pub(crate) progress: Progress,
+pub(crate) struct Log {
+    pub(super) files: Vec<LogFile>,
+    pub(super) progress: Progress,
     _lock: Option<Box<dyn DiskLock>>,
 }
 
 /// A file of the log.
-pub(crate) struct LogFile {
-    pub(crate) number: u32,
-    pub(crate) path: PathBuf,
-    pub(crate) length: u64,
+pub(super) struct LogFile {
+    pub(super) number: u32,
+    pub(super) path: PathBuf,
+    pub(super) length: u64,
     /// The lengths of all files before it, bytes.
-    pub(crate) start: u64,
-    pub(crate) kind: Kind,
+    pub(super) start: u64,
+    pub(super) kind: Kind,
     /// The end of what is not zero; `None` until it is needed.
     used: Cell<Option<u64>>,
 }
 
 /// What the first bytes of a file say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(super) enum Kind {
     /// It has records of this layout.
     Records(Layout),
     /// beanstalkd ended before it wrote the version.
@@ -58,7 +58,7 @@ impl Log {
     /// # Errors
     ///
     /// [`LogError`].
-    pub fn open(dir: &Path, progress: Progress) -> Result<Self, LogError> {
+    pub(crate) fn open(dir: &Path, progress: Progress) -> Result<Self, LogError> {
         let names = RealDisk.list(dir).map_err(LogError::io("list", dir))?;
         let mut numbers: Vec<u32> = names.iter().filter_map(|name| number(name)).collect();
         numbers.sort_unstable();
@@ -79,12 +79,12 @@ impl Log {
     }
 
     /// The lengths of all files, bytes.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.files.last().map_or(0, |last| last.start + last.length)
     }
 
     /// The number of files.
-    pub fn file_count(&self) -> usize {
+    pub(crate) fn file_count(&self) -> usize {
         self.files.len()
     }
 }
@@ -130,7 +130,7 @@ impl LogFile {
     }
 
     /// The offset behind the last byte that is not zero. beanstalkd fills files with zeros first.
-    pub(crate) fn used(&self) -> Result<u64, LogError> {
+    pub(super) fn used(&self) -> Result<u64, LogError> {
         if let Some(used) = self.used.get() {
             return Ok(used);
         }

@@ -20,9 +20,9 @@ mod sorted;
 mod tests;
 mod window;
 
-pub use error::LogError;
-pub use jobs::{Job, Jobs};
-pub use layout::{Facts, State};
-pub use log::{Log, Progress};
-pub use remaining::Survey;
-pub use scan::Span;
+pub(crate) use error::LogError;
+pub(crate) use jobs::Job;
+pub(crate) use layout::{Facts, State};
+pub(crate) use log::Log;
+pub(crate) use remaining::Survey;
+pub(crate) use scan::Span;

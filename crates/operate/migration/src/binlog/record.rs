@@ -10,31 +10,31 @@ use super::window::Window;
 
 /// A record that can be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) facts: Facts,
+pub(super) struct Record {
+    pub(super) facts: Facts,
     /// Where the tube's name is in the file. Empty in a short record, which changes a known job.
-    pub(crate) name: Range<u64>,
+    pub(super) name: Range<u64>,
     /// Where the record ends in the file.
-    pub(crate) end: u64,
+    pub(super) end: u64,
 }
 
 /// Why there is no record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Misfit {
-    pub(crate) why: &'static str,
+pub(super) struct Misfit {
+    pub(super) why: &'static str,
     /// Where the record would end, as far as it can be read. If nothing was written behind that, the
     /// write was cut off.
-    pub(crate) end: u64,
+    pub(super) end: u64,
 }
 
 impl Record {
     /// Whether it has the tube and the body of its job.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         !self.name.is_empty()
     }
 
     /// Where the body is in the file, without its CR LF. Only a full record has one.
-    pub(crate) fn body(&self) -> Range<u64> {
+    pub(super) fn body(&self) -> Range<u64> {
         self.end - u64::from(self.facts.body_bytes)..self.end - 2
     }
 
@@ -43,7 +43,7 @@ impl Record {
     /// # Errors
     ///
     /// An error of the disk. [`Misfit`] if there is no record.
-    pub(crate) fn read(
+    pub(super) fn read(
         window: &mut Window,
         layout: &Layout,
         offset: u64,

@@ -14,15 +14,15 @@ const DAMAGE_MAX: usize = 10_000;
 
 /// What the whole log is like.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Survey {
+pub(crate) struct Survey {
     /// The number of records.
-    pub records: u64,
+    pub(crate) records: u64,
     /// The greatest id in them.
-    pub greatest_id: u64,
+    pub(crate) greatest_id: u64,
     /// The ends of files where a write was cut off, which is normal after a crash.
-    pub torn: Vec<Span>,
+    pub(crate) torn: Vec<Span>,
     /// Where records are lost.
-    pub damage: Vec<Span>,
+    pub(crate) damage: Vec<Span>,
     /// The ids of the jobs that are left.
     living: RoaringTreemap,
     /// The ids that have more than one record.
@@ -31,7 +31,7 @@ pub struct Survey {
 
 /// How many records a job has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(super) enum Fate {
     /// It was deleted.
     Ended,
     /// It is left, and has one record.
@@ -46,7 +46,7 @@ impl Log {
     /// # Errors
     ///
     /// [`LogError`]. Damage is none, unless there is too much.
-    pub fn survey(&self) -> Result<Survey, LogError> {
+    pub(crate) fn survey(&self) -> Result<Survey, LogError> {
         let mut survey = Survey::default();
         let mut scan = Scan::new(self);
         while let Some(item) = scan.next()? {
@@ -69,11 +69,11 @@ impl Log {
 
 impl Survey {
     /// The number of jobs that are left.
-    pub fn jobs(&self) -> u64 {
+    pub(crate) fn jobs(&self) -> u64 {
         self.living.len()
     }
 
-    pub(crate) fn fate(&self, id: u64) -> Fate {
+    pub(super) fn fate(&self, id: u64) -> Fate {
         match (self.living.contains(id), self.changed.contains(id)) {
             (false, _) => Fate::Ended,
             (true, false) => Fate::Unchanged,

@@ -14,19 +14,19 @@ const WINDOW_BYTES: usize = 1 << 20;
 /// A part of the log that holds no record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {length} bytes at offset {offset}: {why}", path.display())]
-pub struct Span {
+pub(crate) struct Span {
     /// The file.
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     /// Where it begins in the file, bytes.
-    pub offset: u64,
+    pub(crate) offset: u64,
     /// Its length, bytes.
-    pub length: u64,
+    pub(crate) length: u64,
     /// What is wrong there.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 /// What is found in the log.
-pub(crate) enum Item {
+pub(super) enum Item {
     /// A record, with its place in the log: the lengths of all files before its own, and its offset.
     Record(u64, Record),
     /// The last write to a file was cut off. It was never acknowledged.
@@ -36,7 +36,7 @@ pub(crate) enum Item {
 }
 
 /// Reads the log from the first record to the last.
-pub(crate) struct Scan<'a> {
+pub(super) struct Scan<'a> {
     log: &'a Log,
     /// The position of the file that is read next.
     position: usize,
@@ -54,12 +54,12 @@ struct OpenFile<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(crate) fn new(log: &'a Log) -> Self {
+    pub(super) fn new(log: &'a Log) -> Self {
         Self { log, position: 0, open: None }
     }
 
     /// The next item, or `None` at the end of the log.
-    pub(crate) fn next(&mut self) -> Result<Option<Item>, LogError> {
+    pub(super) fn next(&mut self) -> Result<Option<Item>, LogError> {
         loop {
             if let Some(open) = &mut self.open {
                 if let Some(item) = open.next()? {
@@ -77,7 +77,7 @@ impl<'a> Scan<'a> {
     }
 
     /// The file in which the last record is.
-    pub(crate) fn window(&mut self) -> &mut Window {
+    pub(super) fn window(&mut self) -> &mut Window {
         &mut self.open.as_mut().expect("a record was read").window
     }
 

@@ -24,7 +24,7 @@ struct Sorted<'a, K, F> {
 
 impl Log {
     /// The same jobs as [`Self::jobs`], with their bodies, in order of `key`. That gets each job without its body.
-    pub fn sorted_jobs<'a, K: Ord + Copy + 'a>(
+    pub(crate) fn sorted_jobs<'a, K: Ord + Copy + 'a>(
         &'a self,
         survey: &'a Survey,
         key: impl Fn(&Job) -> K + 'a,
@@ -32,7 +32,7 @@ impl Log {
         self.sorted_in_parts(survey, key, SORTED_MAX)
     }
 
-    pub(crate) fn sorted_in_parts<'a, K: Ord + Copy + 'a>(
+    pub(super) fn sorted_in_parts<'a, K: Ord + Copy + 'a>(
         &'a self,
         survey: &'a Survey,
         key: impl Fn(&Job) -> K + 'a,

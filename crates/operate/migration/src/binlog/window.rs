@@ -9,7 +9,7 @@ use beanpole_system::disk::{DiskFile, open_to_read};
 use super::error::LogError;
 
 /// A part of a file in memory.
-pub(crate) struct Window {
+pub(super) struct Window {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     /// How much is read at once, bytes.
@@ -21,18 +21,18 @@ pub(crate) struct Window {
 
 impl Window {
     /// Opens a file, to read `step` bytes of it at a time.
-    pub(crate) fn open(path: &Path, step: usize) -> Result<Self, LogError> {
+    pub(super) fn open(path: &Path, step: usize) -> Result<Self, LogError> {
         let file = open_to_read(path).map_err(LogError::io("open", path))?;
         Ok(Self { path: path.to_owned(), file, step, start: 0, buffer: Vec::new() })
     }
 
     /// The length of the file, bytes.
-    pub(crate) fn file_length(&self) -> Result<u64, LogError> {
+    pub(super) fn file_length(&self) -> Result<u64, LogError> {
         self.file.length().map_err(LogError::io("read", &self.path))
     }
 
     /// The bytes from `offset` on: `length` of them, or fewer at the end of the file.
-    pub(crate) fn at(&mut self, offset: u64, length: usize) -> Result<&[u8], LogError> {
+    pub(super) fn at(&mut self, offset: u64, length: usize) -> Result<&[u8], LogError> {
         let end = self.start + self.buffer.len() as u64;
         if offset < self.start || offset + length as u64 > end {
             self.fill(offset, length.max(self.step))?;
@@ -43,7 +43,7 @@ impl Window {
     }
 
     /// As [`at`](Self::at).
-    pub(crate) fn range(&mut self, range: &Range<u64>) -> Result<&[u8], LogError> {
+    pub(super) fn range(&mut self, range: &Range<u64>) -> Result<&[u8], LogError> {
         let length =
             usize::try_from(range.end - range.start).expect("a body is shorter than 2 GiB");
         self.at(range.start, length)

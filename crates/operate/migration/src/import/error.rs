@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::binlog::LogError;
-use crate::transfer::Failure;
+use crate::transfer::TransferError;
 use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
 use beanpole_client::{ClientError, OptionsError};
 use beanpole_datadir::OpenError;
@@ -13,7 +13,7 @@ use beanpole_wal::error::StorageError;
 /// The name of the journal. It is in the working directory, because that of beanstalkd is only read.
 pub(super) const JOURNAL: &str = "beanpole-import";
 
-/// Nothing was imported.
+/// Why an import has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The log of beanstalkd cannot be read.
@@ -52,6 +52,12 @@ pub enum ImportError {
     /// The running server refused a command: its reply, which may be followed by the tube.
     #[error("the server answered {0}. {advice}, then repeat the command within ten minutes, in this directory", advice = advice(.0))]
     Refused(String),
+    /// The running server has the staged jobs of an interrupted move, which puts could bring again.
+    #[error(
+        "the server answered {INTERRUPTED_MOVE}. {INTERRUPTED_MOVE_ADVICE}, then repeat the command within ten minutes, in \
+         this directory"
+    )]
+    InterruptedMove,
     /// A job is longer than the running server accepts.
     #[error(
         "a job exceeds the server's size limit: restart it with a larger -z, and repeat the command in this directory"
@@ -70,6 +76,41 @@ pub enum ImportError {
          or restored gets the jobs that it has kept a second time"
     )]
     OtherJournal,
+    /// The binlog has changed since an earlier import.
+    #[error(
+        "nothing was imported: this binlog resembles one that was imported before, wholly or in part. If it is from \
+         the same server, beanstalkd has changed its jobs since: repeat the import from an unchanged copy. If it is from \
+         another server, or to import all of its jobs again, pass --allow-duplicates"
+    )]
+    Changed,
+    /// An unfinished move has staged these jobs of the binlog.
+    #[error(
+        "nothing was imported: an interrupted move has staged jobs of this binlog, which would arrive twice. Their ids: {0}. \
+         Start beanstalkd on the binlog again, without workers, and repeat that move instead. To import them all the same, \
+         pass --allow-duplicates"
+    )]
+    StagedByMove(String),
+    /// `move --resume` has published these jobs of the binlog.
+    #[error(
+        "nothing was imported: `beanpole move --resume` has already delivered jobs of this binlog. Their ids: {0}. Start \
+         beanstalkd on the binlog, without workers, and delete them there. To import them again, pass --allow-duplicates"
+    )]
+    DeliveredByMove(String),
+    /// The working directory has the progress of an import of this binlog through that client address.
+    #[error(
+        "nothing was imported: the file beanpole-import records an earlier import of this binlog to {0}, whose jobs would \
+         arrive twice. Continue it with --to {0}. If that was another queue, or no job has arrived, remove the file"
+    )]
+    BegunAtAddress(String),
+    /// The server at this address cannot be the target of an import.
+    #[error(
+        "nothing was imported: {0} is an agent or a beanstalkd, or it requires a token. Run the command on a member or an \
+         administrator's host, with --to but no address, or give it the client address of a beanpole server"
+    )]
+    NoImportTarget(String),
+    /// The staged transfer has failed.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
     /// The output cannot be printed.
     #[error("cannot write the output")]
     Print(#[source] io::Error),
@@ -79,12 +120,6 @@ impl ImportError {
     /// True if the data directory is at fault.
     pub fn is_about_the_directory(&self) -> bool {
         matches!(self, Self::Store(error) if error.is_about_the_directory())
-    }
-}
-
-impl From<ImportError> for Failure<ImportError> {
-    fn from(error: ImportError) -> Self {
-        Self::Command(error)
     }
 }
 
@@ -103,7 +138,6 @@ impl From<StorageError> for ImportError {
 /// What the operator can do about a refusal.
 fn advice(reply: &str) -> &'static str {
     match reply.split(' ').next() {
-        _ if reply == INTERRUPTED_MOVE => INTERRUPTED_MOVE_ADVICE,
         Some("UNKNOWN_COMMAND" | "NOT_FOUND") => {
             "Grant the permission `put` and, for buried jobs, `work`"
         }

@@ -37,8 +37,7 @@ use self::journal::Journal;
 use self::progress::Progress;
 use self::summary::Summary;
 use crate::transfer::{
-    Control, Failure, NEW_IDS, Report, Target, TransferError, announce_at_least_once, imported,
-    warn,
+    Control, NEW_IDS, Report, Target, TransferError, announce_at_least_once, imported, warn,
 };
 use beanpole_admin::plain::ClientPorts;
 
@@ -60,17 +59,13 @@ pub struct Order<'a> {
     pub skips_damaged: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
-}
-
-/// The options that [`Order`] cannot gain, because programs construct it.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Options<'a> {
     /// A member of the running queue. With it, jobs are imported exactly once if its level and the caller's permissions
     /// allow that.
     pub member: Option<&'a AtMember>,
     /// Import a binlog although an earlier import or move may have brought some of its jobs.
     pub allows_duplicates: bool,
+    /// The largest body that any server accepts, bytes.
+    pub job_size_max: u64,
 }
 
 impl Order<'_> {
@@ -78,35 +73,20 @@ impl Order<'_> {
     ///
     /// # Errors
     ///
-    /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs.
+    /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs. The command can be
+    /// repeated.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ImportError> {
-        self.run_with(&Options::default(), out).map_err(Failure::without_transfer)
-    }
-
-    /// Like [`Self::run`], with more options.
-    ///
-    /// # Errors
-    ///
-    /// [`Failure`]. The command can be repeated.
-    pub fn run_with(
-        &self,
-        options: &Options<'_>,
-        out: &mut dyn Write,
-    ) -> Result<(), Failure<ImportError>> {
         let Self { from, data_dir, is_dry_run, skips_damaged, is_json, .. } = *self;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
         let progress = Progress::new(Arc::clone(&clock));
-        let log = Log::open(from, progress.report()).map_err(ImportError::from)?;
+        let log = Log::open(from, progress.report())?;
         let target = data_dir.filter(|_| !is_dry_run);
-        let target = target
-            .map(|dir| Founding::begin(Arc::clone(&disk), dir))
-            .transpose()
-            .map_err(ImportError::from)?;
+        let target = target.map(|dir| Founding::begin(Arc::clone(&disk), dir)).transpose()?;
         progress.begin("checking the binlog");
-        let survey = log.survey().map_err(ImportError::from)?;
+        let survey = log.survey()?;
         progress.begin("counting jobs");
-        let summary = Summary::of(&log, &survey)?;
+        let summary = Summary::of(&log, &survey, self.job_size_max)?;
         progress.end();
         match (is_json, is_dry_run) {
             (false, _) => write!(out, "{}", summary.text(&log, &survey, clock.wall_nanos())),
@@ -119,13 +99,13 @@ impl Order<'_> {
         }
         if !survey.damage.is_empty() {
             if !skips_damaged {
-                return Err(ImportError::Damaged(survey.damage.len()).into());
+                return Err(ImportError::Damaged(survey.damage.len()));
             }
             let dir = target.as_ref().map_or(Path::new("."), Founding::path);
             skipped::keep(disk.as_ref(), dir, &survey.damage)?;
         }
         let Some(target) = target else {
-            return self.send(options, (&log, &survey, &summary), &clock, &progress, out);
+            return self.send((&log, &survey, &summary), &clock, &progress, out);
         };
         progress.begin("importing");
         let dir = target.path().display().to_string();
@@ -141,12 +121,11 @@ impl Order<'_> {
     /// Imports into a running queue.
     fn send(
         &self,
-        options: &Options<'_>,
         binlog @ (log, survey, summary): (&Log, &Survey, &Summary),
         clock: &Arc<dyn Clock>,
         progress: &Progress,
         out: &mut dyn Write,
-    ) -> Result<(), Failure<ImportError>> {
+    ) -> Result<(), ImportError> {
         let ports = self.to.as_ref().expect("the command line has a directory or a queue");
         let is_stopped = AtomicBool::new(false);
         let control = Control::new(&is_stopped);
@@ -155,15 +134,15 @@ impl Order<'_> {
         }
         let has_journal = Journal::exists(&ports.name, log, survey);
         // The target does not know how far an import has come that began before its upgrade.
-        let is_resumed = options.member.is_some() && has_journal;
-        let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &control)? else {
+        let is_resumed = self.member.is_some() && has_journal;
+        let Some(target) = Target::find(self.member.filter(|_| !is_resumed), &control)? else {
             server::require_sessions(ports)?;
             match is_resumed {
                 true => warn(
                     "this continues the at-least-once import whose progress is in the file beanpole-import",
                 ),
                 false => announce_at_least_once(
-                    options.member.is_some(),
+                    self.member.is_some(),
                     &Journal::how_to_repeat(has_journal),
                     self.is_json,
                     out,
@@ -171,7 +150,7 @@ impl Order<'_> {
                 .map_err(ImportError::Print)?,
             }
             progress.begin("importing");
-            let count = server::put(ports, log, survey, summary, options.allows_duplicates, clock)?;
+            let count = server::put(ports, log, survey, summary, self.allows_duplicates, clock)?;
             progress.end();
             return self.print(
                 out,
@@ -184,7 +163,7 @@ impl Order<'_> {
             &target,
             binlog,
             &source,
-            options.allows_duplicates,
+            self.allows_duplicates,
             clock.as_ref(),
             &mut report,
         )?;
@@ -203,9 +182,9 @@ impl Order<'_> {
         out: &mut dyn Write,
         result: &serde_json::Value,
         text: &str,
-    ) -> Result<(), Failure<ImportError>> {
-        Ok(if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
-            .map_err(ImportError::Print)?)
+    ) -> Result<(), ImportError> {
+        if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
+            .map_err(ImportError::Print)
     }
 }
 

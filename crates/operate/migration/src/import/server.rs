@@ -20,8 +20,8 @@ use super::jobs::delay_of;
 use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
-use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
-use crate::transfer::{TransferError, warn};
+use crate::transfer::unconfirmed::{LOOK_PAUSE, LOOKS_MAX, StagedMove};
+use crate::transfer::warn;
 use beanpole_admin::plain::{ClientPorts, Connection, Fields};
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
@@ -36,11 +36,11 @@ const CHECK_LIMIT: Duration = Duration::from_secs(2);
 
 /// Fails if the server refuses the sessions that [`put`] needs. The client would take that for an outage, and wait. Any other
 /// failure may be one, so it only gets a warning with its cause.
-pub(super) fn require_sessions(ports: &ClientPorts) -> Result<(), TransferError> {
+pub(super) fn require_sessions(ports: &ClientPorts) -> Result<(), ImportError> {
     let trunk = [Command::Trunk { version: TRUNK_VERSION }];
     match Connection::open(ports, CHECK_LIMIT).and_then(|mut server| server.ask_all(&trunk)) {
         Ok(replies) if replies == [Reply::UnknownCommand] => {
-            Err(TransferError::NoImportTarget(ports.name.clone()))
+            Err(ImportError::NoImportTarget(ports.name.clone()))
         }
         Ok(_) => Ok(()),
         Err(error) => {
@@ -158,9 +158,7 @@ impl Target<'_> {
             match StagedMove::read(&self.marker().await?) {
                 None => break,
                 Some(StagedMove::Running) => tokio::time::sleep(LOOK_PAUSE).await,
-                Some(StagedMove::Interrupted) => {
-                    return Err(ImportError::Refused(INTERRUPTED_MOVE.to_owned()));
-                }
+                Some(StagedMove::Interrupted) => return Err(ImportError::InterruptedMove),
             }
         }
         Ok(())

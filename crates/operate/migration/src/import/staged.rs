@@ -14,9 +14,7 @@ use super::summary::Summary;
 use crate::binlog::{Job, Log, State, Survey};
 use crate::transfer::imported::{self, MARKS_MAX, Mark};
 use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
-use crate::transfer::{
-    self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError, listed,
-};
+use crate::transfer::{self, BATCH_BYTES_MAX, Report, Target, Transfer, TransferError, listed};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
 use beanpole_system::clock::Clock;
@@ -29,7 +27,7 @@ pub(super) fn import(
     allows_duplicates: bool,
     clock: &dyn Clock,
     report: &mut Report,
-) -> Result<u64, Failure<ImportError>> {
+) -> Result<u64, ImportError> {
     let (name, sample) = (summary.transfer_name(), summary.sample());
     if !allows_duplicates {
         require_no_other_import(target, &name, &sample)?;
@@ -57,7 +55,7 @@ pub(super) fn import(
     let mut importer = Importer { transfer, clock, report, full: None };
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
-        let job = job.map_err(ImportError::from)?;
+        let job = job?;
         if earlier.contains(number) || importer.full.as_ref() == Some(&job.tube) {
             continue;
         }
@@ -77,24 +75,20 @@ fn require_no_other_import(
     target: &Target<'_>,
     name: &str,
     sample: &[u64],
-) -> Result<(), TransferError> {
+) -> Result<(), ImportError> {
     let related = target.related(sample)?;
     if !related.is_empty() && !related.iter().any(|it| it == name) {
-        return Err(TransferError::Changed);
+        return Err(ImportError::Changed);
     }
     match Journal::address_of(name, &target.cluster_id()?) {
-        Some(address) => Err(TransferError::BegunAtAddress(address)),
+        Some(address) => Err(ImportError::BegunAtAddress(address)),
         None => Ok(()),
     }
 }
 
 /// Fails if the binlog has [unconfirmed] jobs. Skipping them could lose a job, because another server can have one with the
 /// same id and body.
-fn require_no_move(
-    target: &Target<'_>,
-    log: &Log,
-    survey: &Survey,
-) -> Result<(), Failure<ImportError>> {
+fn require_no_move(target: &Target<'_>, log: &Log, survey: &Survey) -> Result<(), ImportError> {
     // In this order, no job is missed that is published in between.
     let (staged, published) = (unconfirmed::staged(target)?, unconfirmed::open_receipts(target)?);
     if staged.is_empty() && published.is_empty() {
@@ -102,16 +96,16 @@ fn require_no_move(
     }
     let (mut staged_ids, mut published_ids) = (Vec::new(), Vec::new());
     for job in log.jobs(survey, true) {
-        let job = job.map_err(ImportError::from)?;
+        let job = job?;
         let fingerprint = fingerprint_of(&job);
         staged_ids.extend(staged.contains(&fingerprint).then_some(job.facts.id));
         published_ids.extend(published.contains(&fingerprint).then_some(job.facts.id));
     }
     if !staged_ids.is_empty() {
-        return Err(TransferError::StagedByMove(listed(staged_ids)).into());
+        return Err(ImportError::StagedByMove(listed(staged_ids)));
     }
     if !published_ids.is_empty() {
-        return Err(TransferError::DeliveredByMove(listed(published_ids)).into());
+        return Err(ImportError::DeliveredByMove(listed(published_ids)));
     }
     Ok(())
 }

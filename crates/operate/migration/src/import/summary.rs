@@ -12,7 +12,6 @@ use sha2::{Digest, Sha256};
 use super::ImportError;
 use crate::transfer::{self, Counts};
 use beanpole_admin::table::aligned;
-use beanpole_config::JOB_SIZE_MAX_LIMIT;
 
 /// So many damaged places are printed. `--skip-damaged` keeps all of them.
 const PLACES_MAX: usize = 20;
@@ -40,14 +39,14 @@ pub(super) struct Tally {
 }
 
 impl Summary {
-    /// Reads the log.
-    pub(super) fn of(log: &Log, survey: &Survey) -> Result<Self, ImportError> {
+    /// Reads the log. Fails if a body has more than `job_size_max` bytes.
+    pub(super) fn of(log: &Log, survey: &Survey, job_size_max: u64) -> Result<Self, ImportError> {
         let (mut summary, mut buried) = (Self::default(), Sha256::new());
         for job in log.jobs(survey, false) {
             let job = job?;
-            if job.body_bytes > JOB_SIZE_MAX_LIMIT {
+            if job.body_bytes > job_size_max {
                 let (id, bytes) = (job.facts.id, job.body_bytes);
-                return Err(ImportError::TooLarge { id, bytes, most: JOB_SIZE_MAX_LIMIT });
+                return Err(ImportError::TooLarge { id, bytes, most: job_size_max });
             }
             if job.facts.state == State::Buried {
                 buried.update(job.facts.id.to_le_bytes());

@@ -1,6 +1,6 @@
 //! Connects to the source and the target, and detects that both are one queue, where a move would never end.
 
-use super::error::{MoveError, Outcome};
+use super::error::MoveError;
 use super::probe;
 use super::server::Server;
 use super::source::Source;
@@ -36,11 +36,11 @@ impl Ends {
     }
 
     /// An administrator can stage jobs without any permission at the client port, which then reveals nothing.
-    pub(super) fn require_other_cluster(&self, target: &Target<'_>) -> Outcome<()> {
+    pub(super) fn require_other_cluster(&self, target: &Target<'_>) -> Result<(), MoveError> {
         let source = self.from.stats.text("cluster");
         let may_be_same = !self.are_distinct && !source.is_empty();
         if may_be_same && source == target.cluster_id()? {
-            return Err(MoveError::Same.into());
+            return Err(MoveError::Same);
         }
         Ok(())
     }

@@ -2,12 +2,9 @@
 
 use std::io;
 
-use crate::transfer::Failure;
+use crate::transfer::TransferError;
 use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
 use beanpole_protocol::CommandName;
-
-/// The result of work at both ends.
-pub(super) type Outcome<T> = Result<T, Failure<MoveError>>;
 
 /// Why a move has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +30,23 @@ pub enum MoveError {
         /// Its reply, which may be followed by the tube.
         reply: String,
     },
+    /// A server has sent a job without the end of its body.
+    #[error(
+        "{address} answers an incomplete body for job {id} to `peek`, so the remaining jobs were not moved. A crash of \
+         beanstalkd has damaged that job. Send it `delete` with the job's id, then repeat the command"
+    )]
+    DamagedJob {
+        /// Which one.
+        address: String,
+        /// The job.
+        id: u64,
+    },
+    /// The target at this address has the staged jobs of an interrupted move, which puts could bring again.
+    #[error(
+        "{0} answers {INTERRUPTED_MOVE} to `stats-tube`, so the remaining jobs were not moved. {INTERRUPTED_MOVE_ADVICE}, \
+         then repeat the command"
+    )]
+    InterruptedMove(String),
     /// A worker may have got a job that was moved. The target remembers its key, and would not accept it again.
     #[error(
         "job {id} exists on both servers, because its TTR expired during the move. Delete it at the \
@@ -45,6 +59,50 @@ pub enum MoveError {
     /// Both addresses lead to one queue.
     #[error("--from and --to are the same server, or members of one cluster")]
     Same,
+    /// These staged jobs could not be deleted at the source.
+    #[error(
+        "the target has staged jobs that are still at the source, because workers hold them or their tube was not chosen: \
+         {0}. Repeat the command to finish the transfer"
+    )]
+    Held(String),
+    /// `--resume` lacks `--from`, but the source answers at this address.
+    #[error(
+        "a server is still running at the address of this transfer's source, and may have its jobs. Repeat the command \
+         with --from {0}. If it is not the source, stop it while you run this command"
+    )]
+    SourceExists(String),
+    /// The source has a job that equals a staged one of another transfer.
+    #[error(
+        "an unfinished move from {address} has staged jobs that this source seems to have too. If it is the same queue, \
+         repeat the command with --resume {name}. Otherwise, finish that move first"
+    )]
+    Unrecognized {
+        /// The other transfer.
+        name: String,
+        /// Its source.
+        address: String,
+    },
+    /// `--resume` was given for a target that cannot stage jobs.
+    #[error(
+        "--resume needs a target of level 5 (`beanpole cluster finish-upgrade`), and the permission admin there"
+    )]
+    Unsupported,
+    /// `move --resume` has published these jobs, whose source has since come back.
+    #[error(
+        "the source has jobs that `beanpole move --resume` has already delivered. Their ids: {0}. Delete them there, and \
+         repeat the command. If this is another server with equal jobs, let its workers finish them"
+    )]
+    SourceReturned(String),
+    /// The source has the job with this id in common with an imported binlog.
+    #[error(
+        "the source has jobs of a binlog that was imported into the target, wholly or in part, such as job {0}. They may \
+         arrive twice. Stop the source, and repeat the import if it is unfinished. If this is another server with an equal \
+         job, or to move all jobs regardless, pass --to with a client address of the target"
+    )]
+    Imported(u64),
+    /// The staged transfer has failed.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
     /// The output cannot be printed.
     #[error("cannot write the output: {0}")]
     Print(#[from] io::Error),
@@ -53,10 +111,12 @@ pub enum MoveError {
 impl MoveError {
     /// Whether the cause can pass while the command waits.
     pub(super) fn is_temporary(&self) -> bool {
-        let Self::Refused { reply, .. } = self else { return matches!(self, Self::Server { .. }) };
-        ["DRAINING", "INTERNAL_ERROR", "OUT_OF_MEMORY", INTERRUPTED_MOVE]
-            .iter()
-            .any(|it| reply.starts_with(it))
+        match self {
+            Self::Refused { reply, .. } => ["DRAINING", "INTERNAL_ERROR", "OUT_OF_MEMORY"]
+                .iter()
+                .any(|it| reply.starts_with(it)),
+            _ => matches!(self, Self::Server { .. } | Self::InterruptedMove(_)),
+        }
     }
 
     /// The error without the advice to repeat the command.
@@ -65,24 +125,17 @@ impl MoveError {
             Self::Refused { address, command, reply } => {
                 format!("{address} answers {reply} to `{command}`")
             }
+            Self::InterruptedMove(address) => {
+                format!("{address} answers {INTERRUPTED_MOVE} to `stats-tube`")
+            }
             error => error.to_string(),
         }
-    }
-}
-
-impl From<MoveError> for Failure<MoveError> {
-    fn from(error: MoveError) -> Self {
-        Self::Command(error)
     }
 }
 
 /// What the operator can do about a refusal.
 fn advice(command: CommandName, reply: &str) -> &'static str {
     match (command, reply.split(' ').next().unwrap_or_default()) {
-        _ if reply == INTERRUPTED_MOVE => INTERRUPTED_MOVE_ADVICE,
-        _ if reply.starts_with("an incomplete body") => {
-            "A crash of beanstalkd has damaged that job. Send it `delete` with the job's id"
-        }
         (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
         (_, "KEY_IN_USE") => {
             "An earlier attempt may have put this job into another tube. Delete that copy, wait ten minutes"

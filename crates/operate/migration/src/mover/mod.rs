@@ -25,15 +25,13 @@ use tokio::sync::watch;
 use self::backoff::Backoff;
 use self::ends::Ends;
 pub use self::error::MoveError;
-use self::error::Outcome;
 use self::oversized::SizeCheck;
 use self::source::Census;
 use self::staged::Staged;
 use self::staged::recognition::require_not_imported;
 pub use self::without_source::finish_without_source;
 use crate::transfer::{
-    Control, Failure, NEW_IDS, Patience, Report, Routes, Target, TransferError,
-    announce_at_least_once, warn,
+    Control, NEW_IDS, Patience, Report, Routes, Target, TransferError, announce_at_least_once, warn,
 };
 use beanpole_admin::AtMember;
 use beanpole_admin::plain::ClientPorts;
@@ -61,12 +59,6 @@ pub struct Order<'a> {
     pub is_dry_run: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
-}
-
-/// The options that [`Order`] cannot gain, because programs construct it.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Options<'a> {
     /// A member of the target. With it, jobs are moved exactly once if its level and the caller's permissions allow that.
     pub member: Option<&'a AtMember>,
     /// Keep moving the jobs that arrive, until the command is stopped. It waits for the end of any outage.
@@ -78,49 +70,27 @@ pub struct Options<'a> {
 }
 
 impl Order<'_> {
-    /// Moves the jobs, and prints how many to `out`.
+    /// Moves the jobs, and prints how many to `out`. Once `is_stopped` is set, it completes the jobs in transit and takes no
+    /// more.
     ///
     /// # Errors
     ///
     /// [`MoveError`]. The command can be repeated.
-    pub fn run(&self, out: &mut dyn Write) -> Result<(), MoveError> {
-        self.run_until(out, &AtomicBool::new(false))
-    }
-
-    /// Like [`Self::run`]. Once `is_stopped` is set, it completes the jobs in transit and takes no more.
-    ///
-    /// # Errors
-    ///
-    /// [`MoveError`]. The command can be repeated.
-    pub fn run_until(&self, out: &mut dyn Write, is_stopped: &AtomicBool) -> Result<(), MoveError> {
-        self.run_with(&Options::default(), out, is_stopped).map_err(Failure::without_transfer)
-    }
-
-    /// Like [`Self::run_until`], with more options.
-    ///
-    /// # Errors
-    ///
-    /// [`Failure`]. The command can be repeated.
-    pub fn run_with(
-        &self,
-        options: &Options<'_>,
-        out: &mut dyn Write,
-        is_stopped: &AtomicBool,
-    ) -> Result<(), Failure<MoveError>> {
+    pub fn run(&self, out: &mut dyn Write, is_stopped: &AtomicBool) -> Result<(), MoveError> {
         let mut control = Control::new(is_stopped);
-        (control.follows, control.routes) = (options.follows, options.routes);
+        (control.follows, control.routes) = (self.follows, self.routes);
         let control = &control;
         let mut ends = Ends::connect(&self.from, &self.to, &control.watchdog)?;
-        if options.follows {
+        if self.follows {
             control.watchdog.start().map_err(MoveError::Print)?;
         }
-        let target = Target::find(options.member, control)?;
+        let target = Target::find(self.member, control)?;
         target.iter().try_for_each(|target| ends.require_other_cluster(target))?;
-        if let Some(name) = options.resumes {
-            target.as_ref().ok_or(TransferError::Unsupported)?.transfer_named(name)?;
+        if let Some(name) = self.resumes {
+            target.as_ref().ok_or(MoveError::Unsupported)?.transfer_named(name)?;
         }
         if target.is_none() {
-            announce_at_least_once(options.member.is_some(), HOW_TO_REPEAT, self.is_json, out)
+            announce_at_least_once(self.member.is_some(), HOW_TO_REPEAT, self.is_json, out)
                 .map_err(MoveError::Print)?;
         }
         if !self.is_json {
@@ -136,7 +106,6 @@ impl Order<'_> {
             .transpose()?;
         let mut run = Run {
             order: self,
-            resumes: options.resumes,
             control,
             ends,
             staged,
@@ -145,7 +114,7 @@ impl Order<'_> {
             has_broken_batch: false,
         };
         run.move_through_outages(out)?;
-        Ok(run.staged.iter().try_for_each(Staged::finish)?)
+        run.staged.iter().try_for_each(Staged::finish)
     }
 
     /// Counts the jobs that the target would accept, and finds those that are too big for it.
@@ -154,7 +123,7 @@ impl Order<'_> {
         Ends { from, to, .. }: &mut Ends,
         target: Option<&Target<'_>>,
         out: &mut dyn Write,
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         let Census { counts, reserved, paused } = from.census(self.tubes)?;
         let tubes = from.tubes(self.tubes)?;
         Report::new("moved").paused(&paused);
@@ -179,16 +148,20 @@ impl Order<'_> {
         self.print(out, &result, &text)
     }
 
-    fn print(&self, out: &mut dyn Write, result: &serde_json::Value, text: &str) -> Outcome<()> {
-        Ok(if self.is_json { writeln!(out, "{result}") } else { write!(out, "{text}") }
-            .map_err(MoveError::Print)?)
+    fn print(
+        &self,
+        out: &mut dyn Write,
+        result: &serde_json::Value,
+        text: &str,
+    ) -> Result<(), MoveError> {
+        if self.is_json { writeln!(out, "{result}") } else { write!(out, "{text}") }
+            .map_err(MoveError::Print)
     }
 }
 
 /// A move in progress.
 struct Run<'a> {
     order: &'a Order<'a>,
-    resumes: Option<&'a str>,
     control: &'a Control<'a>,
     ends: Ends,
     staged: Option<Staged<'a>>,
@@ -201,7 +174,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn move_through_outages(&mut self, out: &mut dyn Write) -> Outcome<()> {
+    fn move_through_outages(&mut self, out: &mut dyn Write) -> Result<(), MoveError> {
         loop {
             let before = self.report.total();
             let connected = if self.outage.is_some() { self.reconnect() } else { Ok(()) };
@@ -210,19 +183,19 @@ impl Run<'_> {
                 self.outage = None;
             }
             match (outcome, &mut self.staged) {
-                (Err(Failure::Command(error)), _) => self.wait_out(error)?,
-                (Err(Failure::Transfer(TransferError::Fenced)), Some(staged)) => {
+                (Err(MoveError::Transfer(TransferError::Fenced)), Some(staged)) => {
                     staged.reopen_after_restore(&self.ends.from, self.order.tubes)?;
                     // The fence may hide a failure that has left replies unread.
                     self.outage = Some(Patience::new(self.control));
                 }
-                (outcome, _) => return outcome,
+                (Err(error), _) => self.wait_out(error)?,
+                (Ok(()), _) => return Ok(()),
             }
         }
     }
 
     /// An address may lead to another server by now, even to the target.
-    fn reconnect(&mut self) -> Outcome<()> {
+    fn reconnect(&mut self) -> Result<(), MoveError> {
         let from = self.control.route(|it| &it.from).unwrap_or_else(|| self.order.from.clone());
         self.ends = Ends::connect(&from, &self.target_ports(), &self.control.watchdog)?;
         self.staged.iter().try_for_each(|staged| self.ends.require_other_cluster(staged.target))
@@ -262,11 +235,11 @@ impl Run<'_> {
     }
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile.
-    fn move_all(&mut self) -> Outcome<()> {
-        let Self { order, resumes, control, ends, staged, report, outage, has_broken_batch } = self;
+    fn move_all(&mut self) -> Result<(), MoveError> {
+        let Self { order, control, ends, staged, report, outage, has_broken_batch } = self;
         let Ends { from, to, .. } = ends;
         match staged {
-            Some(staged) => staged.resume((from, report), order.tubes, *resumes)?,
+            Some(staged) => staged.resume((from, report), order.tubes, order.resumes)?,
             None => to.declare_mover().and_then(|()| to.require_no_interrupted_move())?,
         }
         let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
@@ -297,12 +270,12 @@ impl Run<'_> {
                 idle_passes = idle_passes.saturating_add(1);
                 std::thread::sleep(pause);
             } else {
-                return busy.map_or(Ok(()), |refusal| Err(refusal.into()));
+                return busy.map_or(Ok(()), Err);
             }
         }
     }
 
-    fn sum_up(&mut self, out: &mut dyn Write) -> Outcome<()> {
+    fn sum_up(&mut self, out: &mut dyn Write) -> Result<(), MoveError> {
         if self.order.tubes.is_empty() && !self.control.is_stopped() {
             self.ends.from.warn_of_hidden_jobs()?;
         }

@@ -7,9 +7,9 @@ use bytes::BytesMut;
 use super::error::MoveError;
 use super::probe;
 use crate::transfer::Watchdog;
-use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, LOOK_PAUSE, LOOKS_MAX, StagedMove};
+use crate::transfer::unconfirmed::{LOOK_PAUSE, LOOKS_MAX, StagedMove};
 use beanpole_admin::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
-use beanpole_protocol::{Command, CommandName, Reply, TubeName};
+use beanpole_protocol::{Command, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
@@ -58,11 +58,7 @@ impl Server {
             let address = self.ports.name.clone();
             // A new connection would get the same reply.
             match source.downcast::<DamagedJob>() {
-                Ok(job) => MoveError::Refused {
-                    address,
-                    command: CommandName::Peek,
-                    reply: job.to_string(),
-                },
+                Ok(DamagedJob(id)) => MoveError::DamagedJob { address, id },
                 Err(source) => MoveError::Server { address, source },
             }
         })
@@ -94,8 +90,7 @@ impl Server {
                 None => break,
                 Some(StagedMove::Running) => std::thread::sleep(LOOK_PAUSE),
                 Some(StagedMove::Interrupted) => {
-                    let (address, reply) = (self.ports.name.clone(), INTERRUPTED_MOVE.to_owned());
-                    return Err(MoveError::Refused { address, command: command.name(), reply });
+                    return Err(MoveError::InterruptedMove(self.ports.name.clone()));
                 }
             }
         }

@@ -9,7 +9,7 @@ use super::server::Server;
 use super::source::Source;
 use super::staged::leftovers;
 use super::staged::recognition::{Relation, relation};
-use crate::transfer::{Control, Report, Target, TransferError, unconfirmed, warn};
+use crate::transfer::{Control, Report, Target, unconfirmed, warn};
 use beanpole_admin::AtMember;
 use beanpole_admin::plain::ClientPorts;
 use beanpole_protocol::CommandName;
@@ -22,11 +22,11 @@ const SOURCE_CHECK_LIMIT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 ///
-/// [`TransferError`].
-pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, TransferError> {
+/// [`MoveError`].
+pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, MoveError> {
     let is_stopped = AtomicBool::new(false);
     let control = Control::new(&is_stopped);
-    let target = Target::find(Some(member), &control)?.ok_or(TransferError::Unsupported)?;
+    let target = Target::find(Some(member), &control)?.ok_or(MoveError::Unsupported)?;
     let status = target.transfer_named(name)?;
     require_gone(&status, &target.staged_jobs(name)?)?;
     let (mut transfer, mut report) =
@@ -35,7 +35,8 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
     if status.is_import() {
         // The binlog may turn up again.
         let numbers = Vec::from_iter(jobs.iter().map(|job| job.id));
-        return transfer.publish_and_record(&numbers).map(|()| numbers.len() as u64);
+        transfer.publish_and_record(&numbers)?;
+        return Ok(numbers.len() as u64);
     }
     unconfirmed::record(&target, &jobs)?;
     leftovers::publish_missing(&mut transfer, jobs, &[], &mut report)?;
@@ -46,13 +47,13 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
 }
 
 /// Fails if the server at the address of a transfer may be its source.
-fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), TransferError> {
+fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), MoveError> {
     let address = &transfer.source;
     let with_tls = address.strip_prefix("tls:").filter(|rest| rest.contains(':'));
     let ports = ClientPorts::plain(with_tls.unwrap_or(address));
     let Ok(server) = Server::connect_within(&ports, SOURCE_CHECK_LIMIT) else { return Ok(()) };
     if with_tls.is_some() {
-        return Err(TransferError::SourceExists(address.clone()));
+        return Err(MoveError::SourceExists(address.clone()));
     }
     match Source::new(server).and_then(|mut it| relation(&mut it, transfer, jobs)) {
         Ok(Relation::Unrelated) => Ok(()),
@@ -60,6 +61,6 @@ fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), Tr
         Err(MoveError::Server { source, .. }) if source.kind() != ErrorKind::TimedOut => Ok(()),
         // The source needed no token, so this is another server, such as an agent that has taken over its port.
         Err(MoveError::Refused { command: CommandName::Stats, .. }) => Ok(()),
-        _ => Err(TransferError::SourceExists(address.clone())),
+        _ => Err(MoveError::SourceExists(address.clone())),
     }
 }

@@ -10,7 +10,7 @@ mod target;
 pub(crate) mod unconfirmed;
 mod watchdog;
 
-pub use self::error::{Failure, TransferError};
+pub use self::error::TransferError;
 pub use self::patience::Routes;
 pub(crate) use self::patience::{Control, Patience};
 pub(crate) use self::report::{

@@ -25,7 +25,6 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The current addresses and certificates for both ends of a move. For `None`, the move keeps those it began with.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Routes {
     /// The source.
     pub from: Option<ClientPorts>,

@@ -1,4 +1,4 @@
-//! Runs `beanpole backup`, `restore`, `recover` and `cluster recover`.
+//! Runs `beanpole backup`, `recover` and `cluster recover`.
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -9,35 +9,22 @@ use serde_json::{Value, json};
 use super::error::BackupError;
 use super::note::BackupNote;
 use super::reading::check;
-use super::restore::Restoration;
 use super::restored::{Outcome, Restored};
 use super::saving::{Saved, save};
 use super::{retention, salvage};
 use beanpole_admin::AtMember;
 use beanpole_admin::table::utc;
 
-/// Backs up a member to the directory or `.tar` file `to`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
-///
-/// # Errors
-///
-/// [`BackupError`].
-pub fn back_up(
-    member: &AtMember,
-    to: &Path,
-    is_stale: bool,
-    out: &mut dyn Write,
-) -> Result<Outcome, BackupError> {
-    back_up_and_prune(member, (to, None), is_stale, out)
-}
-
-/// Like [`back_up`]. With `keep`, it then removes older backups of the same cluster, so that this many remain.
+/// Backs up a member to the directory or `.tar` file `named`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
+/// With `keep`, it then removes older backups of the same cluster, so that this many remain.
 ///
 /// # Errors
 ///
 /// [`BackupError`]. Nothing is removed unless the new backup is valid.
-pub fn back_up_and_prune(
+pub fn back_up(
     member: &AtMember,
-    (named, keep): (&Path, Option<NonZeroUsize>),
+    named: &Path,
+    keep: Option<NonZeroUsize>,
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
@@ -87,15 +74,6 @@ pub fn verify(from: &Path) -> Result<Outcome, BackupError> {
     (json["jobs"], json["tubes"]) = (jobs.into(), tubes.into());
     let text = format!("The backup is valid. Jobs: {jobs}, tubes: {tubes}.\n{}", described(&note));
     Ok(Outcome { text, json })
-}
-
-/// Makes a data directory from a backup.
-///
-/// # Errors
-///
-/// [`BackupError`]. The directory is as before.
-pub fn restore(from: &Path, to: &Path) -> Result<Outcome, BackupError> {
-    Ok(Restoration::begin(from, to)?.finish()?.outcome(to, true))
 }
 
 /// Makes a data directory from a damaged one. First tells `say` what is missing. Of the log entries from `until` on,

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use beanpole_admin::AskError;
-use beanpole_config::ConfigError;
 use beanpole_datadir::OpenError;
 
 /// The name of the file that says what a backup has.
@@ -13,9 +12,6 @@ pub(super) const NOTE: &str = "backup.json";
 /// Why there is no backup, or it cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The configuration file cannot be read.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
     /// No data directory is given.
     #[error("no server specified: pass --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
     NoDirectory,

@@ -24,9 +24,7 @@ mod salvage;
 mod saving;
 
 pub use archive::STANDARD_STREAM;
-pub use command::{
-    back_up, back_up_and_prune, recover_damaged, recover_in_place, recover_member, restore, verify,
-};
+pub use command::{back_up, recover_damaged, recover_in_place, recover_member, verify};
 pub use error::BackupError;
 pub use restore::Restoration;
 pub use restored::{Outcome, Restored};

@@ -8,7 +8,6 @@ use beanpole_protocol::TubeName;
 
 /// Why a bench cannot begin, or cannot account for its jobs.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BenchError {
     /// The flags are out of range.
     #[error("{0}")]

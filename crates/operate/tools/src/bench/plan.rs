@@ -22,7 +22,6 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// When puts are due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Pace {
     /// At even intervals, however slow the server is.
     PerSecond(NonZeroU32),
@@ -32,12 +31,15 @@ pub enum Pace {
 
 /// A load.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Plan {
-    pub(super) address: String,
-    pub(super) tube: TubeName,
-    pub(super) pace: Pace,
-    pub(super) duration: Duration,
+    /// The server: HOST:PORT or unix:PATH.
+    pub address: String,
+    /// A tube that has neither jobs nor workers.
+    pub tube: TubeName,
+    /// When puts are due.
+    pub pace: Pace,
+    /// How long jobs are put.
+    pub duration: Duration,
     /// The number of producers, and also that of workers.
     pub connections: usize,
     /// The size of a job's body.
@@ -62,11 +64,6 @@ impl Pace {
 }
 
 impl Plan {
-    /// A load of the smallest jobs, with one producer and one worker. `address` is HOST:PORT or unix:PATH.
-    pub fn new(address: String, tube: TubeName, pace: Pace, duration: Duration) -> Self {
-        Self { address, tube, pace, duration, connections: 1, size_bytes: HEADER_BYTES }
-    }
-
     pub(super) fn check(&self) -> Result<(), BenchError> {
         let why = if self.size_bytes < HEADER_BYTES {
             format!("invalid --size: a job needs {HEADER_BYTES} bytes for its number")

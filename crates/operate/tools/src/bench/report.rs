@@ -15,7 +15,6 @@ const USUAL_WAIT_MS_MAX: u64 = (DELAY_SECONDS as u64 + 1) * 1000;
 
 /// The result of a bench, which can be displayed or serialized.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     pub(super) seconds: f64,
     #[serde(flatten)]

@@ -24,7 +24,6 @@ use self::screen::{Choice, Style, View};
 use beanpole_admin::plain::{ClientPorts, Fields};
 use beanpole_admin::table;
 use beanpole_admin::{AtMember, Client, RequestError, Route};
-use beanpole_config::ConfigError;
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::task;
@@ -41,9 +40,6 @@ const SIZE: (u16, u16) = (80, 24);
 /// Why there is nothing to see.
 #[derive(Debug, thiserror::Error)]
 pub enum TopError {
-    /// The configuration file cannot be read.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
     /// With `--once`: the server does not answer.
     #[error("{address}: {source}")]
     Silent {

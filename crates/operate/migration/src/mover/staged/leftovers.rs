@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::batch;
 use super::recognition::{has_same_id, likenesses};
-use crate::mover::error::Outcome;
+use crate::mover::error::MoveError;
 use crate::mover::source::Source;
 use crate::transfer::{Report, State, Transfer, TransferError, listed, warn};
 use beanpole_protocol::TubeName;
@@ -19,7 +19,7 @@ pub(super) fn examine(
     transfer: &mut Transfer<'_>,
     source: &mut Source,
     report: &mut Report,
-) -> Outcome<Vec<StagingJob>> {
+) -> Result<Vec<StagingJob>, MoveError> {
     let jobs = transfer.staged_jobs()?;
     // Without permission for a tube, all its jobs would seem to be gone.
     for tube in jobs.iter().filter_map(tube_of).collect::<BTreeSet<_>>() {
@@ -37,7 +37,7 @@ pub(super) fn bury_held(
     transfer: &mut Transfer<'_>,
     source: &mut Source,
     leftovers: &[StagingJob],
-) -> Outcome<()> {
+) -> Result<(), MoveError> {
     let mut held = source.server.job_stats(&Vec::from_iter(leftovers.iter().map(|job| job.id)))?;
     held.retain(|stats| stats.text("state") == "reserved");
     if held.is_empty() {

@@ -23,7 +23,7 @@ use self::index::Index;
 use self::pause::{Keeper, Pauses};
 use self::recognition::require_not_imported;
 use super::backoff::Backoff;
-use super::error::Outcome;
+use super::error::MoveError;
 use super::scan::{Key, Line, places};
 use super::source::{ATTEMPTS_MAX, Source};
 use crate::transfer::{
@@ -124,7 +124,7 @@ impl<'a> Staged<'a> {
         (source, report): (&mut Source, &mut Report),
         chosen: &[TubeName],
         named: Option<&str>,
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         self.pauses = Pauses::default();
         require_not_imported(source, self.target)?;
         // Opening the same transfer again would take it back from a newer command.
@@ -143,7 +143,7 @@ impl<'a> Staged<'a> {
         &mut self,
         (source, report): (&mut Source, &mut Report),
         chosen: &[TubeName],
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         if self.leftovers.is_empty() {
             self.keeper = None;
             return Ok(());
@@ -164,7 +164,7 @@ impl<'a> Staged<'a> {
             }
         }
         self.keeper = None;
-        Ok(self.pauses.end(&mut source.server)?)
+        self.pauses.end(&mut source.server)
     }
 
     /// Moves about as many jobs as `counts` has. Returns whether another pass may find more.
@@ -173,7 +173,7 @@ impl<'a> Staged<'a> {
         source: &mut Source,
         report: &mut Report,
         counts: &Counts,
-    ) -> Outcome<bool> {
+    ) -> Result<bool, MoveError> {
         self.index.tubes = counts.keys().map(|(tube, _)| tube.clone()).collect();
         Report::uncovered(
             &self.target.uncovered(&Vec::from_iter(self.index.tubes.difference(&self.checked)))?,
@@ -207,11 +207,11 @@ impl<'a> Staged<'a> {
     }
 
     /// Fails unless the transfer is complete.
-    pub(super) fn finish(&self) -> Result<(), TransferError> {
+    pub(super) fn finish(&self) -> Result<(), MoveError> {
         let held = listed(self.leftovers.iter().map(|job| job.id));
         match () {
-            () if !self.refused.is_empty() => Err(TransferError::Incomplete),
-            () if !held.is_empty() => Err(TransferError::Held(held)),
+            () if !self.refused.is_empty() => Err(TransferError::Incomplete.into()),
+            () if !held.is_empty() => Err(MoveError::Held(held)),
             () => Ok(()),
         }
     }
@@ -227,7 +227,10 @@ impl<'a> Staged<'a> {
     }
 
     /// The leftovers that are ready or delayed in the chosen tubes.
-    fn exposed_leftovers(&self, source: &mut Source) -> Outcome<BTreeMap<Line, Vec<Key>>> {
+    fn exposed_leftovers(
+        &self,
+        source: &mut Source,
+    ) -> Result<BTreeMap<Line, Vec<Key>>, MoveError> {
         let ids = Vec::from_iter(self.leftovers.iter().map(|job| job.id));
         let mut exposed = BTreeMap::<Line, Vec<Key>>::new();
         for (line, key) in places(&mut source.server, &ids)? {
@@ -242,7 +245,7 @@ impl<'a> Staged<'a> {
         &mut self,
         source: &mut Source,
         report: &mut Report,
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         let stats =
             source.server.job_stats(&Vec::from_iter(self.leftovers.iter().map(|job| job.id)))?;
         if stats.iter().any(|it| it.text("state").is_empty()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::recognition::{Relation, has_same_id, relation, relation_to_own};
 use super::{Staged, leftovers, open};
-use crate::mover::error::Outcome;
+use crate::mover::error::MoveError;
 use crate::mover::source::Source;
 use crate::transfer::{REMINDER_INTERVAL, Report, TransferError, warn};
 use beanpole_protocol::TubeName;
@@ -20,7 +20,7 @@ impl Staged<'_> {
         &mut self,
         (source, report): (&mut Source, &mut Report),
         chosen: &[TubeName],
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         if !self.control.follows || self.control.is_stopped() || since_boot() < self.next_review {
             return Ok(());
         }
@@ -63,7 +63,7 @@ impl Staged<'_> {
         (source, report): (&mut Source, &mut Report),
         chosen: &[TubeName],
         named: Option<&str>,
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         let (tubes, others) = (source.tubes(chosen)?, self.other_moves()?);
         self.former.retain(|name| others.iter().any(|it| it.name == *name));
         for other in others {
@@ -81,7 +81,7 @@ impl Staged<'_> {
                 Relation::Source => self.adopt((source, report), &other.name)?,
                 Relation::Uncertain => {
                     let (name, address) = (other.name, other.source);
-                    return Err(TransferError::Unrecognized { name, address }.into());
+                    return Err(MoveError::Unrecognized { name, address });
                 }
                 Relation::Unrelated => {}
             }
@@ -89,7 +89,11 @@ impl Staged<'_> {
         Ok(())
     }
 
-    fn adopt(&mut self, (source, report): (&mut Source, &mut Report), name: &str) -> Outcome<()> {
+    fn adopt(
+        &mut self,
+        (source, report): (&mut Source, &mut Report),
+        name: &str,
+    ) -> Result<(), MoveError> {
         let mut other = open(self.target, name, source)?;
         leftovers::examine(&mut other, source, report)?;
         self.transfer.adopt(other)?;

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::batch;
-use crate::mover::error::{MoveError, Outcome};
+use crate::mover::error::MoveError;
 use crate::mover::source::Source;
 use crate::transfer::unconfirmed::{fingerprint, hash_of};
-use crate::transfer::{Target, TransferError, imported};
+use crate::transfer::{Target, imported};
 use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, TransferStatus};
 
 /// What a server has under the id of a staged job.
@@ -89,7 +89,7 @@ pub(super) fn relation_to_own(
 pub(in crate::mover) fn require_not_imported(
     source: &mut Source,
     target: &Target<'_>,
-) -> Outcome<()> {
+) -> Result<(), MoveError> {
     let marks = BTreeSet::from_iter(imported::marks(target)?);
     let ids = Vec::from_iter(marks.iter().map(|(id, _)| *id));
     for ids in ids.chunks(STAGING_ITEMS_MAX) {
@@ -99,7 +99,7 @@ pub(in crate::mover) fn require_not_imported(
             marks.contains(&mark).then_some(ids[at])
         })?;
         if let Some(id) = marked.into_iter().flatten().next() {
-            return Err(TransferError::Imported(id).into());
+            return Err(MoveError::Imported(id));
         }
     }
     Ok(())

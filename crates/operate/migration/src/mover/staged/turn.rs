@@ -6,7 +6,7 @@ use super::Staged;
 use super::batch::{self, Deletion, Found};
 use super::course::{Course, Ending, Fate, Tally, stretches};
 use super::pause::Keeper;
-use crate::mover::error::{MoveError, Outcome};
+use crate::mover::error::MoveError;
 use crate::mover::scan::{Key, Line, place_of};
 use crate::mover::source::Source;
 use crate::transfer::unconfirmed::{fingerprint, hash_of};
@@ -41,7 +41,7 @@ impl Staged<'_> {
         (source, report): (&mut Source, &mut Report),
         line: &Line,
         jobs: u64,
-    ) -> Outcome<bool> {
+    ) -> Result<bool, MoveError> {
         let course = Course::new(jobs, self.refused.contains_key(line));
         let limit = Limit::Deadline(since_boot() + TURN_MAX);
         let ending = self.move_in_order(&mut Turn { source, report, line }, course, limit)?;
@@ -55,7 +55,7 @@ impl Staged<'_> {
         (source, report): (&mut Source, &mut Report),
         line: &Line,
         mut keys: Vec<Key>,
-    ) -> Outcome<()> {
+    ) -> Result<(), MoveError> {
         let turn = &mut Turn { source, report, line };
         if line.1 == State::Ready {
             let course = Course::new(turn.count()?, false);
@@ -75,7 +75,7 @@ impl Staged<'_> {
         turn: &mut Turn<'_>,
         mut course: Course,
         limit: Limit<'_>,
-    ) -> Outcome<Ending> {
+    ) -> Result<Ending, MoveError> {
         let (tube, state) = turn.line;
         turn.source.select(tube, *state)?;
         while !self.control.is_stopped() {
@@ -93,7 +93,7 @@ impl Staged<'_> {
                 None => {}
                 Some(Ending::Forbidden) => {
                     let (server, delete) = (&turn.source.server, Command::Delete(id));
-                    return Err(server.refused_in(tube, &delete, &Reply::NotFound).into());
+                    return Err(server.refused_in(tube, &delete, &Reply::NotFound));
                 }
                 Some(ending) => return Ok(ending),
             }
@@ -107,7 +107,7 @@ impl Staged<'_> {
         turn: &mut Turn<'_>,
         head: Key,
         mut jobs: usize,
-    ) -> Outcome<Tally> {
+    ) -> Result<Tally, MoveError> {
         // A frozen command may be deleting buried jobs too. Those must be published first, to keep the order.
         if self.has_buried_leftovers(turn.line) {
             self.publish_deleted_leftovers(turn.source, turn.report)?;
@@ -149,7 +149,7 @@ impl Staged<'_> {
         turn: &mut Turn<'_>,
         head: Option<Key>,
         keys: &[Key],
-    ) -> Outcome<Tally> {
+    ) -> Result<Tally, MoveError> {
         let (mut tally, mut deletion) = (Tally::default(), Deletion::default());
         let jobs = self.stage(turn, keys, &mut tally)?;
         let keeper = Keeper::start(&turn.source.server, [turn.line.0.clone()].into());
@@ -181,7 +181,7 @@ impl Staged<'_> {
         turn: &mut Turn<'_>,
         keys: &[Key],
         tally: &mut Tally,
-    ) -> Outcome<Vec<Found>> {
+    ) -> Result<Vec<Found>, MoveError> {
         let (mut found, mut jobs) = (Vec::new(), Vec::new());
         let ids = Vec::from_iter(keys.iter().map(|key| key.1));
         for (key, peeked) in keys.iter().zip(batch::read(turn.source, &ids)?) {
@@ -244,11 +244,11 @@ impl Staged<'_> {
     }
 
     /// Fails if `move --resume` has published any of these jobs while their source was away.
-    fn require_undelivered(&self, jobs: &[StagingJob]) -> Result<(), TransferError> {
+    fn require_undelivered(&self, jobs: &[StagingJob]) -> Result<(), MoveError> {
         let is_delivered =
             |job: &&StagingJob| self.delivered.contains(&fingerprint(job.id, &job.tube, job.hash));
         let ids = listed(jobs.iter().filter(is_delivered).map(|job| job.id));
-        if ids.is_empty() { Ok(()) } else { Err(TransferError::SourceReturned(ids)) }
+        if ids.is_empty() { Ok(()) } else { Err(MoveError::SourceReturned(ids)) }
     }
 
     fn is_leftover(&self, id: u64) -> bool {
