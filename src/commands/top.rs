@@ -78,7 +78,7 @@ impl Arguments {
             (Some(Err(error)), _) if matches!(target, Some(Target::Remote { .. })) => {
                 return Err(request_failed(error));
             }
-            // The local server has no data directory, is down or older than 0.3.0, or this user may not ask it.
+            // The local server has no data directory or is down, or this user may not ask it.
             (_, Some(config)) => ClientPorts::plain(&client_address_in(config).map_err(usage)?),
             (Some(Err(_)), None) => {
                 target = target.filter(|_| self.names_cluster());

@@ -107,32 +107,26 @@ fn a_cluster_at_its_tube_limit_is_not_moved_to_itself() {
     }
 }
 
+/// Such a server has no queue id either, so it could be the source under another address.
 #[test]
-fn an_older_server_is_recognized_by_its_process_id() {
-    let server = older_server([7, 7]);
+fn a_target_that_refuses_the_marker_of_a_mover_is_not_used() {
+    let server = server_with_only_stats();
     let ended = run_move(&server.to_string(), &Relay::distant(server).address.to_string());
-    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.stderr.contains("answers UNKNOWN_COMMAND to `watch`"), "{ended:?}");
 }
 
-/// An agent can pass the two connections to different members.
-#[test]
-fn an_older_cluster_is_recognized_by_its_address() {
-    let agent = older_server([7, 8]).to_string();
-    let ended = run_move(&agent, &agent);
-    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
-}
-
-/// Answers two connections as 0.3.0 does with narrow permissions: with a process id, but no queue id or probe tube.
-fn older_server(ids: [u8; 2]) -> SocketAddr {
+/// Answers `stats` on two connections, and refuses all other commands.
+fn server_with_only_stats() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = listener.local_addr().expect("it is bound");
     thread::spawn(move || {
-        for (id, stream) in ids.into_iter().zip(listener.incoming().flatten()) {
+        for stream in listener.incoming().flatten().take(2) {
             thread::spawn(move || {
                 for line in BufReader::new(&stream).lines().map_while(Result::ok) {
                     let reply = match line.as_str() {
-                        "stats" => format!("OK 11\r\n---\nid: {id:02x}\n\r\n"),
-                        _ => "UNKNOWN_COMMAND\r\n".to_owned(),
+                        "stats" => "OK 11\r\n---\nid: 07\n\r\n",
+                        _ => "UNKNOWN_COMMAND\r\n",
                     };
                     (&stream).write_all(reply.as_bytes()).expect("the mover waits for it");
                 }

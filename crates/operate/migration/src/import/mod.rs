@@ -59,8 +59,7 @@ pub struct Order<'a> {
     pub skips_damaged: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
-    /// A member of the running queue. With it, jobs are imported exactly once if its level and the caller's permissions
-    /// allow that.
+    /// A member of the running queue. With it, jobs are imported exactly once if the caller is an administrator.
     pub member: Option<&'a AtMember>,
     /// Import a binlog although an earlier import or move may have brought some of its jobs.
     pub allows_duplicates: bool,
@@ -133,7 +132,7 @@ impl Order<'_> {
             writeln!(out, "{NEW_IDS}\n{NO_RESTART}").map_err(ImportError::Print)?;
         }
         let has_journal = Journal::exists(&ports.name, log, survey);
-        // The target does not know how far an import has come that began before its upgrade.
+        // The target does not know how far an import has come that began by puts.
         let is_resumed = self.member.is_some() && has_journal;
         let Some(target) = Target::find(self.member.filter(|_| !is_resumed), &control)? else {
             server::require_sessions(ports)?;

@@ -147,7 +147,7 @@ impl Target<'_> {
         Err(ImportError::Refused(format!("{reply} (job {id} in tube {tube} is not buried yet)")))
     }
 
-    /// What the target tells a mover about itself. Old releases tell nothing.
+    /// What the target tells a mover about itself.
     async fn marker(&self) -> Result<Fields, ImportError> {
         let reply = self.request(Command::StatsTube(probe::marker())).await?.await?;
         Ok(Fields::read(&String::from_utf8_lossy(&reply)))

@@ -82,11 +82,9 @@ pub enum MoveError {
         /// Its source.
         address: String,
     },
-    /// `--resume` was given for a target that cannot stage jobs.
-    #[error(
-        "--resume needs a target of level 5 (`beanpole cluster finish-upgrade`), and the permission admin there"
-    )]
-    Unsupported,
+    /// `--resume` was given by a caller who may not stage jobs.
+    #[error("--resume needs the permission admin at the target")]
+    NoAdministrator,
     /// `move --resume` has published these jobs, whose source has since come back.
     #[error(
         "the source has jobs that `beanpole move --resume` has already delivered. Their ids: {0}. Delete them there, and \

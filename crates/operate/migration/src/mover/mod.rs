@@ -59,7 +59,7 @@ pub struct Order<'a> {
     pub is_dry_run: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
-    /// A member of the target. With it, jobs are moved exactly once if its level and the caller's permissions allow that.
+    /// A member of the target. With it, jobs are moved exactly once if the caller is an administrator.
     pub member: Option<&'a AtMember>,
     /// Keep moving the jobs that arrive, until the command is stopped. It waits for the end of any outage.
     pub follows: bool,
@@ -87,7 +87,7 @@ impl Order<'_> {
         let target = Target::find(self.member, control)?;
         target.iter().try_for_each(|target| ends.require_other_cluster(target))?;
         if let Some(name) = self.resumes {
-            target.as_ref().ok_or(MoveError::Unsupported)?.transfer_named(name)?;
+            target.as_ref().ok_or(MoveError::NoAdministrator)?.transfer_named(name)?;
         }
         if target.is_none() {
             announce_at_least_once(self.member.is_some(), HOW_TO_REPEAT, self.is_json, out)

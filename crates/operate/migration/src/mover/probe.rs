@@ -12,7 +12,7 @@ use beanpole_system::random;
 const TTR: u32 = 60;
 
 /// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
-/// Only releases without that rule refuse it for lack of permission.
+/// Any permission allows it.
 pub(crate) fn declaration() -> [Command; 2] {
     [Command::Watch(marker()), Command::Ignore(TubeName::default_tube())]
 }

@@ -77,7 +77,7 @@ impl Server {
     pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
         let commands = probe::declaration();
         match &self.ask_all(&commands)?[0] {
-            Reply::Watching(_) | Reply::UnknownCommand => Ok(()),
+            Reply::Watching(_) => Ok(()),
             reply => Err(self.refused(&commands[0], reply)),
         }
     }
@@ -199,14 +199,10 @@ impl Server {
         Ok(TubeName::new(stats.text("pool").as_bytes()).ok())
     }
 
-    /// The id of the cluster or single server, which beanpole 0.4.0 and later tell a declared mover.
-    /// Of an older server, the id of its process, which differs between members.
+    /// The id of the cluster or single server, which a beanpole tells a declared mover.
     pub(super) fn queue_id(&mut self) -> Result<Option<String>, MoveError> {
         self.ask_all(&probe::declaration())?;
-        match self.permitted_field(&Command::StatsTube(probe::marker()), "queue")? {
-            None => self.permitted_field(&Command::Stats, "id"),
-            id => Ok(id),
-        }
+        self.permitted_field(&Command::StatsTube(probe::marker()), "queue")
     }
 
     fn permitted_field(

@@ -44,7 +44,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(mut server: Server) -> Result<Self, MoveError> {
-        // An older source at its tube limit refuses this, and must still be emptied.
+        // A source that refuses this must still be emptied.
         server.ask_all(&probe::declaration())?;
         let stats = server.fields(&Command::Stats)?;
         // Only a beanpole knows keys, and has failure records. No put follows at the source.

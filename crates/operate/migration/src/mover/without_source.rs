@@ -26,7 +26,7 @@ const SOURCE_CHECK_LIMIT: Duration = Duration::from_secs(2);
 pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, MoveError> {
     let is_stopped = AtomicBool::new(false);
     let control = Control::new(&is_stopped);
-    let target = Target::find(Some(member), &control)?.ok_or(MoveError::Unsupported)?;
+    let target = Target::find(Some(member), &control)?.ok_or(MoveError::NoAdministrator)?;
     let status = target.transfer_named(name)?;
     require_gone(&status, &target.staged_jobs(name)?)?;
     let (mut transfer, mut report) =

@@ -311,9 +311,7 @@ pub(crate) fn announce_at_least_once(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let remedy = match has_member {
-        true => {
-            "the target needs level 5 (`beanpole cluster finish-upgrade`), and you need the permission admin there"
-        }
+        true => "you need the permission admin at the target",
         false => {
             "run it on a member of the target or with an administrator's profile, and leave out the target's address"
         }

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use super::error::TransferError;
 use super::patience::{Control, Patience};
-use beanpole_admin::{AtMember, Route, is_denied, is_unsupported};
+use beanpole_admin::{AtMember, Route, is_denied};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{
     JobBody, MESSAGE_BYTES_MAX, Reply, Request, STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX,
@@ -53,7 +53,7 @@ pub(crate) struct Transfer<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// `None` if the cluster is too old, or the caller is no administrator.
+    /// `None` if there is no member to ask, or the caller is no administrator.
     pub(crate) fn find(
         member: Option<&'a AtMember>,
         control: &'a Control<'a>,
@@ -164,7 +164,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The reply is a refusal only if the member is too old for the request, or the caller may not send it.
+    /// The reply is a refusal only if the caller may not send the request.
     fn ask_patiently(&self, request: &Request) -> Result<Reply, TransferError> {
         let mut patience = Patience::new(self.control);
         loop {
@@ -176,7 +176,7 @@ impl<'a> Target<'a> {
                 .watchdog
                 .wait_for("the target", || task::block_on(&self.runtime, asking));
             let (why, error): (_, fn(_) -> _) = match answer {
-                Ok(Ok(reply)) if is_unsupported(&reply) || is_denied(&reply) => return Ok(reply),
+                Ok(Ok(reply)) if is_denied(&reply) => return Ok(reply),
                 Ok(Ok(Reply::Refused { reason, .. })) => (reason, TransferError::Refused),
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(error)) => (error.to_string(), TransferError::Unreachable),

@@ -35,7 +35,7 @@ pub(crate) enum StagedMove {
 }
 
 impl StagedMove {
-    /// Reads the statistics of the movers' tube. `None` if there is no such move, or the server is too old to tell.
+    /// Reads the statistics of the movers' tube. `None` if there is no such move, or the server is a beanstalkd.
     pub(crate) fn read(marker: &Fields) -> Option<Self> {
         match marker.text("staged-move") {
             "running" => Some(Self::Running),

@@ -102,7 +102,7 @@ fn save_from(
         let jobs = verified_jobs(to).inspect_err(|_| discard(&RealDisk, to))?;
         Saved { note, bytes: directory_bytes(to), jobs: Some(jobs) }
     };
-    // For metrics. The backup is good without it, and an older release does not know the request.
+    // For metrics. The backup is good without it.
     drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
     Ok(saved)
 }

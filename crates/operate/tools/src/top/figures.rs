@@ -62,7 +62,7 @@ pub(super) struct Asker {
 }
 
 impl Details {
-    /// Leaves out what the member does not report, as an older release does not.
+    /// Leaves out what the member does not report, or this user may not see.
     pub(super) async fn of(member: &Client<AtMember>) -> Self {
         let rules = member.rules().await.unwrap_or_default();
         let mut dead_letter: BTreeSet<_> =

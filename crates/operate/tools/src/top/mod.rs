@@ -145,8 +145,7 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
         let (at, details) = (Duration::from_nanos(clock.boot_nanos()), details.unwrap_or_default());
         let of_member = |it| task::block_on(&runtime, Figures::of_member(it, at, &details));
         let mut figures = match local.as_ref().map(of_member) {
-            // Members before 0.4.0 refuse the request.
-            None | Some(Err(RequestError::Refused(_))) => look(&mut asker, ports, at, &details),
+            None => look(&mut asker, ports, at, &details),
             Some(figures) => figures.map_err(io::Error::other),
         };
         let status = member.as_ref().map(|it| task::block_on(&runtime, it.status_with_problems()));
