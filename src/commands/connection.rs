@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::answer::CommandError;
 use super::exit::{self, Step, failed, request_failed};
+use beanpole_admin::plain::ClientPorts;
 use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
 use beanpole_client::Credentials;
 use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
@@ -17,7 +18,6 @@ use beanpole_system::disk::read_small_file;
 use beanpole_system::task;
 use beanpole_system::text::decode;
 use beanpole_tls::{FileError, Files, Tls};
-use beanpole_tools::ClientPorts;
 
 /// The profile that `beanpole login` saves, and that commands use, unless another is named.
 pub(super) const DEFAULT_PROFILE: &str = "default";

@@ -79,7 +79,7 @@ pub(super) fn setup_status(error: &SetupError) -> u8 {
 
 pub(super) fn backup_failed(error: BackupError) -> ExitCode {
     match error {
-        BackupError::Config(_) | BackupError::NoDirectory => usage(error),
+        BackupError::NoDirectory => usage(error),
         BackupError::Ask(_) => end(EXIT_NOBODY, error),
         _ => failed(Chain(&error)),
     }

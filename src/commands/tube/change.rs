@@ -19,7 +19,7 @@ use super::member::Member;
 use super::selection::Choice;
 use crate::commands::values::is_yes;
 use crate::commands::values::read_tube;
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 /// Jobs are counted up to this number if they have to be looked at one by one.
 const COUNTED_MAX: usize = 10_000;

@@ -16,7 +16,7 @@ use super::selection::{
     AFTER_HELP, CONTAINS_HELP, Choice, Filter, IDS_HELP, JobList, pattern, word,
 };
 use crate::commands::values::read_tube;
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 const REASONS: [&str; 5] = {
     let [first, second, third, fourth, fifth] = FailureReason::ALL;

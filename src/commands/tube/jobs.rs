@@ -10,7 +10,7 @@ use beanpole_admin::RequestError;
 use beanpole_admin::text::{escaped, is_safe};
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{JobSelection, Reply};
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 /// List the jobs of tubes
 #[derive(Debug, Default, Args)]

@@ -7,7 +7,7 @@ use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_config::shell_word;
 use beanpole_protocol::admin::{JobSelection, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
-use beanpole_tools::progress::{Progress, say};
+use beanpole_system::progress::{Progress, say};
 
 /// The member that answers, and the progress line of long commands.
 pub(super) struct Member {

@@ -32,7 +32,7 @@ use beanpole_admin::attention::STALE;
 use beanpole_admin::{AtMember, RequestError};
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{JobChange, Reply, Request};
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 /// Inspect and edit tubes and jobs, and set rules
 #[derive(Debug, Args)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::member::Member;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::PatternRules;
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 /// Says where the other jobs are, if a command on jobs names a pool.
 pub(super) async fn of_jobs(member: &Member, tubes: &TubePattern) {

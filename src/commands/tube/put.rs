@@ -11,7 +11,7 @@ use crate::commands::values::read_tube;
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{JobBody, MESSAGE_BYTES_MAX, PutRequest, Reply, Request};
 use beanpole_protocol::{TubeName, parse_seconds};
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.
 const BODY_BYTES_MAX: usize = (MESSAGE_BYTES_MAX as usize - 1024) / 4 * 3;

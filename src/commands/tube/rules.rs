@@ -8,7 +8,7 @@ use serde::Serialize;
 use beanpole_admin::{RequestError, inheritance};
 use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus};
 use beanpole_protocol::{TubePattern, canonical_rule, rule_name};
-use beanpole_tools::progress::say;
+use beanpole_system::progress::say;
 
 use super::member::Member;
 use super::{pool_notes, table};
