@@ -15,9 +15,9 @@ use beanpole_link::Secret;
 use beanpole_protocol::admin::{
     Administrator, ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request,
 };
-use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
+use beanpole_raft::{CheckpointLimits, Timing};
 use beanpole_server::access::Names;
-use beanpole_server::{Address, ClusterConfig, Options, Ports, Restart, Server, ServerError};
+use beanpole_server::{Address, BoundServer, ClusterConfig, Restart, ServerError, Settings};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_testing::sim::SimDisk;
@@ -184,28 +184,25 @@ impl Cluster {
         }
         self.check_exit(machine);
         let host = &self.hosts[machine];
-        let options = self.options(machine);
+        let settings = self.settings(machine);
         let list = host.list.borrow().clone();
         let peers =
             list.map(|list| Peers::new(self.member_address(machine), declared::declaration(list)));
         let running =
-            Running { peers: peers.clone(), ..Running::new(&host.machine, options.names.clone()) };
+            Running { peers: peers.clone(), ..Running::new(&host.machine, settings.names.clone()) };
         let boot_id = format!("{:x}", host.machine.state.lock().boot_id);
         let parts = beanpole_server::Machine {
             disk: Arc::new(host.machine.disk()),
             clock: Arc::new(SystemClock::new(Some(&boot_id))),
         };
         let (administrator, stop) = (running.administrator.clone(), running.stop.clone());
-        let restart = self.setup.repairs.then(|| Arc::new(Exec) as _);
         running.process.spawn(async move {
             let disk = Arc::clone(&parts.disk);
             let started = match &peers {
-                Some(peers) => declared::start(peers, options, parts).await,
+                Some(peers) => declared::start(peers, settings, parts).await,
                 None => {
-                    let ports = Ports::bind(&options, None)
-                        .await
-                        .expect("the machine has no other process");
-                    Ok(Server::start_with(options, parts, ports, restart))
+                    let bound = BoundServer::bind_unchecked(settings, parts, None).await;
+                    Ok(bound.expect("the machine has no other process").spawn())
                 }
             };
             let mut server = match started {
@@ -230,7 +227,7 @@ impl Cluster {
         host.running.replace(Some(Rc::new(running)));
     }
 
-    fn options(&self, machine: usize) -> Options {
+    fn settings(&self, machine: usize) -> Settings {
         let is_foreign = self.hosts[machine].machine.state.lock().is_foreign;
         let cluster = (self.setup.members > 1 && !is_foreign).then(|| ClusterConfig {
             listen: Machine::address(machine, MEMBER_PORT).to_string(),
@@ -241,25 +238,18 @@ impl Cluster {
             close_without_majority: true,
         });
         let names = self.setup.tokens_file.as_deref().map(Names::open);
-        Options {
+        Settings {
             data_dir: Some(DATA_DIR.into()),
-            must_exist: false,
-            sync: SyncPolicy::Always,
             listen: Address::Tcp { host: address(machine).ip().to_string(), port: CLIENT_PORT },
-            tls: None,
-            enrolment: None,
             names: names.map(|names| Arc::new(names.expect("the run has written the file"))),
-            job_size_max: 65_535,
             segment_size_max: 256 << 10,
-            segment_size_typed: 256 << 10,
-            memory: MEMORY_BUDGET,
+            memory: Some(MEMORY_BUDGET),
             hot_bytes_max: self.setup.hot_bytes_max,
             disk_free_min: 1 << 20,
             checkpoints: self.setup.checkpoints,
-            quotes_names: true,
-            posts_metrics: false,
-            other_files: 0,
             cluster,
+            restart: self.setup.repairs.then(|| Arc::new(Exec) as _),
+            ..Settings::default()
         }
     }
 

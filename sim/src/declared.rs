@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use beanpole_declared::{Declaration, DeclaredSecret, Fate, Peers};
-use beanpole_server::{Machine, Options, Server};
+use beanpole_server::{Machine, Server, Settings};
 use beanpole_system::disk::Disk;
 use beanpole_wal::{Owner, identity};
 use futures_util::FutureExt;
@@ -21,13 +21,14 @@ pub fn declaration(list: Vec<String>) -> Declaration {
     Declaration::new(list, DeclaredSecret::new(&"bootstrap".repeat(4)).expect("it is long enough"))
 }
 
-pub async fn start(peers: &Arc<Peers>, options: Options, machine: Machine) -> Result<Server> {
-    let cluster = options.cluster.context("a declared member has a [cluster] table")?;
+pub async fn start(peers: &Arc<Peers>, settings: Settings, machine: Machine) -> Result<Server> {
+    let memory = settings.memory_budget();
+    let cluster = settings.cluster.context("a declared member has a [cluster] table")?;
     let (disk, keys) = (Arc::clone(&machine.disk), |_| std::future::ready(Ok(())).boxed());
     peers.bootstrap(&cluster.listen, (disk, Path::new(DATA_DIR)), &keys).await?;
     let builder =
-        Server::builder().data_dir(DATA_DIR).listen_address(options.listen).machine(machine);
-    let builder = builder.memory(options.memory).segment_size_max(1 << 20).cluster(cluster);
+        Server::builder().data_dir(DATA_DIR).listen_address(settings.listen).machine(machine);
+    let builder = builder.memory(memory).segment_size_max(1 << 20).cluster(cluster);
     Ok(builder.peers(Arc::clone(peers)).bind().await?.spawn())
 }
 

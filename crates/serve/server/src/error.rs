@@ -2,6 +2,8 @@
 
 use std::io;
 
+use tokio::task::JoinError;
+
 use super::listener::{BindError, PortsError};
 use beanpole_raft::{Ended, OpenError, StartError};
 
@@ -23,6 +25,15 @@ pub enum ServerError {
     /// The member was removed from its cluster, or its state differs from that of the others.
     #[error("{0}")]
     Expelled(String),
+    /// The member has stopped to finish a repair, but the process cannot start again, for this reason.
+    #[error("this member cannot restart for its repair: {0}")]
+    Restart(String),
+    /// The server had already ended. Only the first caller gets the cause.
+    #[error("the server has stopped")]
+    Stopped,
+    /// The runtime has shut down while the server was running.
+    #[error(transparent)]
+    Cancelled(JoinError),
     /// The operating system has refused a call.
     #[error("cannot {what}: {source}")]
     System {
@@ -53,7 +64,7 @@ impl From<PortsError> for ServerError {
 
 impl ServerError {
     /// The error when the operating system refuses `what`.
-    pub(super) fn cannot(what: &'static str) -> impl FnOnce(io::Error) -> Self {
+    pub fn cannot(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::System { what, source }
     }
 }

@@ -36,7 +36,6 @@
 //! - It logs through `tracing`.
 
 pub mod access;
-#[doc(hidden)]
 pub mod address;
 mod builder;
 mod connection;
@@ -44,7 +43,6 @@ mod context;
 mod error;
 mod keyring;
 mod lifecycle;
-#[doc(hidden)]
 pub mod limits;
 mod listener;
 mod metrics;
@@ -61,7 +59,8 @@ pub use beanpole_raft::{SyncPolicy, Timing};
 pub use builder::{BoundServer, BuildError, ServerBuilder};
 pub use error::ServerError;
 pub use keyring::{Keyring, KeyringState};
-pub use listener::{BindError, Ports};
+pub use listener::BindError;
 pub use operator::refusals_of_rules;
-pub use options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
+pub use options::{Address, ClusterConfig, Enrolment, Machine, TlsConfig};
 pub use server::Server;
+pub use settings::Settings;

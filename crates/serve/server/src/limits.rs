@@ -45,7 +45,6 @@ pub fn job_size_most(memory: u64) -> u64 {
 
 /// A time that is so short that a healthy cluster would have elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TooShort {
     /// Its key in the configuration file.
     pub key: &'static str,

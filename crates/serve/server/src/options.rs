@@ -1,13 +1,12 @@
-//! What a server is started with.
+//! The parts of a server's settings, and the machine that it runs on.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::access::Names;
 use beanpole_link::Secret;
 use beanpole_protocol::admin::SecretText;
-use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
+use beanpole_raft::Timing;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 use beanpole_tls::{Clients, Encryption, Issuer, Stream, Tls};
@@ -17,50 +16,6 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The kernel's boot id is 36 characters and the end of a line.
 const BOOT_ID_BYTES_MAX: u64 = 64;
-
-/// The settings for [`Server::start`](crate::Server::start). The caller has validated them.
-///
-/// Programs construct this struct, so it cannot get new fields. [`Server::builder`](crate::Server::builder) has
-/// defaults, validation and all newer settings.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The directory for jobs. `None`: they are in memory only.
-    pub data_dir: Option<PathBuf>,
-    /// Refuse to start on an empty data directory.
-    pub must_exist: bool,
-    /// When the log is synced.
-    pub sync: SyncPolicy,
-    /// The address for clients.
-    pub listen: Address,
-    /// `None`: nothing is encrypted.
-    pub tls: Option<TlsConfig>,
-    /// Who may do what. `None`: everybody may do everything.
-    pub names: Option<Arc<Names>>,
-    /// `None`: this member can neither invite hosts nor renew their certificates.
-    pub enrolment: Option<Arc<Enrolment>>,
-    /// The largest body of a job, bytes.
-    pub job_size_max: u32,
-    /// The largest file of the log, bytes.
-    pub segment_size_max: u64,
-    /// The size that `stats` reports for it, bytes.
-    pub segment_size_typed: u64,
-    /// The memory budget, bytes.
-    pub memory: u64,
-    /// The memory for jobs that are not in run files, bytes. `None`: their share of the budget.
-    pub hot_bytes_max: Option<u64>,
-    /// Puts leave this much free space on the disk, beside that for checkpoints, bytes.
-    pub disk_free_min: u64,
-    /// When checkpoints are written.
-    pub checkpoints: CheckpointLimits,
-    /// Whether statistics quote names, as beanstalkd 1.13 does.
-    pub quotes_names: bool,
-    /// Whether the server posts its metrics on its board.
-    pub posts_metrics: bool,
-    /// File descriptors that the rest of the process needs, and that clients must leave free.
-    pub other_files: u64,
-    /// `None` for a single server. A member needs a data directory, and [`SyncPolicy::Always`].
-    pub cluster: Option<ClusterConfig>,
-}
 
 /// What a member gives to the hosts that it has invited.
 #[derive(Debug)]

@@ -119,7 +119,7 @@ impl Server {
         let reached = self.reached(stage);
         tokio::select! {
             biased;
-            ended = self.ended() => ended.and(Err(ServerError::Failed("the server has stopped".to_owned()))),
+            ended = self.ended() => ended.and(Err(ServerError::Stopped)),
             () = reached => Ok(()),
         }
     }
@@ -135,7 +135,7 @@ impl Server {
         self.task = None;
         ended.unwrap_or_else(|error| match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            Err(cancelled) => Err(ServerError::Failed(cancelled.to_string())),
+            Err(cancelled) => Err(ServerError::Cancelled(cancelled)),
         })
     }
 }

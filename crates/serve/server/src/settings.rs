@@ -1,4 +1,4 @@
-//! The settings that a running server reads. They are private, so they can grow.
+//! The settings of a server, with their defaults and minimums.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -6,48 +6,81 @@ use std::sync::Arc;
 
 use super::access::Names;
 use super::keyring::Keyring;
-use super::limits::{
-    DISK_FREE_MIN_FLOOR, JOB_SIZE_MAX_DEFAULT, PORT_DEFAULT, SEGMENT_SIZE_MAX_DEFAULT,
-};
-use super::options::{Address, ClusterConfig, Enrolment, Options, TlsConfig};
+use super::limits;
+use super::options::{Address, ClusterConfig, Enrolment, TlsConfig};
 use beanpole_datadir::Restart;
 use beanpole_declared::Peers;
 use beanpole_protocol::admin::Setup;
 use beanpole_raft::{CheckpointLimits, SyncPolicy};
 use beanpole_system::memory;
 
-/// The methods of [`ServerBuilder`](crate::ServerBuilder) document these fields.
+/// What a server is started with. A [`ServerBuilder`](crate::ServerBuilder) is made from these, and checks them. Its
+/// methods state the ranges.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
-    pub(crate) data_dir: Option<PathBuf>,
-    pub(crate) must_exist: bool,
-    pub(crate) sync: SyncPolicy,
-    pub(crate) listen: Address,
-    pub(crate) tls: Option<TlsConfig>,
-    pub(crate) names: Option<Arc<Names>>,
-    pub(crate) enrolment: Option<Arc<Enrolment>>,
-    pub(crate) keyring: Option<Arc<dyn Keyring>>,
-    pub(crate) job_size_max: u32,
-    pub(crate) segment_size_max: u64,
-    /// `None`: `segment_size_max`.
-    pub(crate) segment_size_reported: Option<u64>,
-    /// `None`: it depends on the machine. Read it with [`Self::memory_budget`].
-    pub(crate) memory: Option<u64>,
-    /// `None`: it depends on the budget.
-    pub(crate) finished_memory: Option<u64>,
-    /// Only [`Options`] can set this, to force evictions in tests.
-    pub(crate) hot_bytes_max: Option<u64>,
-    pub(crate) disk_free_min: u64,
-    pub(crate) checkpoints: CheckpointLimits,
-    pub(crate) quotes_names: bool,
-    pub(crate) posts_metrics: bool,
-    pub(crate) other_files: u64,
-    pub(crate) cluster: Option<ClusterConfig>,
-    pub(crate) peers: Option<Arc<Peers>>,
-    pub(crate) restart: Option<Arc<dyn Restart>>,
+pub struct Settings {
+    /// The directory for jobs. `None`: they are in memory only.
+    pub data_dir: Option<PathBuf>,
+    /// Whether an empty data directory is refused.
+    pub must_exist: bool,
+    /// When the log is synced.
+    pub sync: SyncPolicy,
+    /// The address for clients.
+    pub listen: Address,
+    /// `None`: nothing is encrypted.
+    pub tls: Option<TlsConfig>,
+    /// Who may do what. `None`: everybody may do everything.
+    pub names: Option<Arc<Names>>,
+    /// `None`: this member can neither invite hosts nor renew their certificates.
+    pub enrolment: Option<Arc<Enrolment>>,
+    /// `None`: the keys of this member cannot be rotated.
+    pub keyring: Option<Arc<dyn Keyring>>,
+    /// The largest body of a job, bytes.
+    pub job_size_max: u32,
+    /// The largest file of the log, bytes.
+    pub segment_size_max: u64,
+    /// The size that `stats` reports for it, bytes. `None`: `segment_size_max`.
+    pub segment_size_reported: Option<u64>,
+    /// The memory budget, bytes. `None`: it depends on the machine. Read it with [`Self::memory_budget`].
+    pub memory: Option<u64>,
+    /// Its part for the records of finished jobs, bytes. `None`: it depends on the budget.
+    pub finished_memory: Option<u64>,
+    /// The memory for jobs that are not in run files, bytes. `None`: their share of the budget. The simulation sets it
+    /// to force evictions.
+    pub hot_bytes_max: Option<u64>,
+    /// Puts leave this much free space on the disk, beside that for checkpoints, bytes.
+    pub disk_free_min: u64,
+    /// When checkpoints are written.
+    pub checkpoints: CheckpointLimits,
+    /// Whether statistics quote names, as beanstalkd 1.13 does.
+    pub quotes_names: bool,
+    /// Whether the server posts its metrics on its board.
+    pub posts_metrics: bool,
+    /// File descriptors that the rest of the process needs, and that clients must leave free.
+    pub other_files: u64,
+    /// `None` for a single server. A member needs a data directory, and [`SyncPolicy::Always`].
+    pub cluster: Option<ClusterConfig>,
+    /// The declaration that a member follows. `None`: only operators change the membership.
+    pub peers: Option<Arc<Peers>>,
+    /// Restarts the process for a repair. `None`: a member only reports damaged files.
+    pub restart: Option<Arc<dyn Restart>>,
 }
 
 impl Settings {
+    /// The key, the value and the minimum of each number that has only a minimum. The builder and the program's
+    /// configuration both refuse a smaller value.
+    pub fn floors(&self) -> impl Iterator<Item = (&'static str, u64, u64)> + use<> {
+        let CheckpointLimits { log_bytes_min, replay_ops_max } = self.checkpoints;
+        let floors = [
+            ("memory", self.memory_budget(), memory::BUDGET_FLOOR_BYTES),
+            ("segment_size_max", self.segment_size_max, limits::SEGMENT_SIZE_MAX_FLOOR),
+            ("disk_free_min", self.disk_free_min, limits::DISK_FREE_MIN_FLOOR),
+            ("checkpoint_log_min", log_bytes_min, limits::CHECKPOINT_LOG_MIN_FLOOR),
+            ("checkpoint_ops_max", replay_ops_max, limits::CHECKPOINT_OPS_MAX_FLOOR),
+            ("other_files", self.other_files, 0),
+        ];
+        floors.into_iter()
+    }
+
     pub(crate) fn memory_shares(&self) -> memory::Memory {
         memory::Memory::with_finished(
             self.memory_budget(),
@@ -55,6 +88,11 @@ impl Settings {
             self.finished_memory,
         )
         .within(memory::available_bytes)
+    }
+
+    /// What `stats` reports as `binlog-max-size`, bytes.
+    pub(crate) fn binlog_size_max(&self) -> u64 {
+        self.segment_size_reported.unwrap_or(self.segment_size_max)
     }
 
     pub(crate) fn setup(&self) -> Setup {
@@ -66,7 +104,7 @@ impl Settings {
     }
 
     /// The memory budget, bytes.
-    pub(crate) fn memory_budget(&self) -> u64 {
+    pub fn memory_budget(&self) -> u64 {
         let default = || memory::Machine::read().default_budget(self.data_dir.is_some());
         self.memory.unwrap_or_else(default)
     }
@@ -80,18 +118,21 @@ impl Default for Settings {
             sync: SyncPolicy::Always,
             // The program follows beanstalkd and listens on all interfaces. A library must not expose an
             // unauthenticated queue unless it is asked to.
-            listen: Address::Tcp { host: Ipv4Addr::LOCALHOST.to_string(), port: PORT_DEFAULT },
+            listen: Address::Tcp {
+                host: Ipv4Addr::LOCALHOST.to_string(),
+                port: limits::PORT_DEFAULT,
+            },
             tls: None,
             names: None,
             enrolment: None,
             keyring: None,
-            job_size_max: JOB_SIZE_MAX_DEFAULT,
-            segment_size_max: SEGMENT_SIZE_MAX_DEFAULT,
+            job_size_max: limits::JOB_SIZE_MAX_DEFAULT,
+            segment_size_max: limits::SEGMENT_SIZE_MAX_DEFAULT,
             segment_size_reported: None,
             memory: None,
             finished_memory: None,
             hot_bytes_max: None,
-            disk_free_min: DISK_FREE_MIN_FLOOR,
+            disk_free_min: limits::DISK_FREE_MIN_FLOOR,
             checkpoints: CheckpointLimits::default(),
             quotes_names: true,
             posts_metrics: false,
@@ -99,33 +140,6 @@ impl Default for Settings {
             cluster: None,
             peers: None,
             restart: None,
-        }
-    }
-}
-
-impl From<Options> for Settings {
-    /// A setting that [`Options`] lacks must get its default here, with `..Self::default()`.
-    fn from(options: Options) -> Self {
-        Self {
-            data_dir: options.data_dir,
-            must_exist: options.must_exist,
-            sync: options.sync,
-            listen: options.listen,
-            tls: options.tls,
-            names: options.names,
-            enrolment: options.enrolment,
-            job_size_max: options.job_size_max,
-            segment_size_max: options.segment_size_max,
-            segment_size_reported: Some(options.segment_size_typed),
-            memory: Some(options.memory),
-            hot_bytes_max: options.hot_bytes_max,
-            disk_free_min: options.disk_free_min,
-            checkpoints: options.checkpoints,
-            quotes_names: options.quotes_names,
-            posts_metrics: options.posts_metrics,
-            other_files: options.other_files,
-            cluster: options.cluster,
-            ..Self::default()
         }
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 use beanpole_client::{Client, Session};
 use beanpole_link::Secret;
 use beanpole_protocol::admin::{ClusterStatus, PHASE_WAITING, Reply, Request};
-use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
+use beanpole_raft::{CheckpointLimits, Timing};
 use beanpole_system::clock::SystemClock;
 use beanpole_testing::sim::SimDisk;
 
@@ -21,7 +21,7 @@ struct Member {
     address: String,
 }
 
-fn options(is_member: bool) -> Options {
+fn settings(is_member: bool) -> Settings {
     let cluster = is_member.then(|| ClusterConfig {
         listen: "127.0.0.1:0".to_owned(),
         address: None,
@@ -30,36 +30,26 @@ fn options(is_member: bool) -> Options {
         timing: Timing::default(),
         close_without_majority: false,
     });
-    Options {
+    Settings {
         data_dir: Some("/data".into()),
-        must_exist: false,
-        sync: SyncPolicy::Always,
         listen: Address::Tcp { host: "127.0.0.1".to_owned(), port: 0 },
-        tls: None,
-        names: None,
-        enrolment: None,
-        job_size_max: 65_535,
         segment_size_max: 1 << 20,
-        segment_size_typed: 1 << 20,
-        memory: 1 << 30,
-        hot_bytes_max: None,
-        disk_free_min: 8 << 20,
+        memory: Some(1 << 30),
         checkpoints: CheckpointLimits { log_bytes_min: 1 << 20, replay_ops_max: 10_000 },
-        quotes_names: true,
         posts_metrics: true,
-        other_files: 0,
         cluster,
+        ..Settings::default()
     }
 }
 
 impl Member {
-    async fn start(options: Options, disk: &SimDisk) -> Self {
-        let ports = Ports::bind(&options, None).await.unwrap();
-        let (clients, address) =
-            (ports.client_address(), ports.member_address().unwrap_or_default());
+    async fn start(settings: Settings, disk: &SimDisk) -> Self {
         let machine =
             Machine { disk: Arc::new(disk.clone()), clock: Arc::new(SystemClock::new(None)) };
-        Self { server: Server::start(options, machine, ports), clients, address }
+        let server = ServerBuilder::from(settings).machine(machine).bind().await.unwrap().spawn();
+        let clients = server.client_address().to_owned();
+        let address = server.member_address().unwrap_or_default().to_owned();
+        Self { server, clients, address }
     }
 
     async fn ask(&self, request: Request) -> Reply {
@@ -85,7 +75,7 @@ async fn three_members_run_in_one_process_and_a_job_outlives_its_leader() {
     let test = async {
         let mut members = Vec::new();
         for _ in 0..3 {
-            let member = Member::start(options(true), &SimDisk::new()).await;
+            let member = Member::start(settings(true), &SimDisk::new()).await;
             while member.status().await.phase != PHASE_WAITING {
                 sleep(Duration::from_millis(1)).await;
             }
@@ -115,14 +105,14 @@ async fn three_members_run_in_one_process_and_a_job_outlives_its_leader() {
 async fn a_stopped_server_releases_its_data_directory() {
     let test = async {
         let disk = SimDisk::new();
-        let first = Member::start(options(false), &disk).await;
+        let first = Member::start(settings(false), &disk).await;
         let id = first.session().await.put(0, 0, 60, "hello").await.unwrap();
-        let mut rival = Member::start(options(false), &disk).await;
+        let mut rival = Member::start(settings(false), &disk).await;
         assert!(matches!(rival.server.failed().await, ServerError::Start(_)));
 
         first.server.stop().await.unwrap();
 
-        let mut second = Member::start(options(false), &disk).await;
+        let mut second = Member::start(settings(false), &disk).await;
         let ready = second.server.ready();
         tokio::select! {
             error = second.server.failed() => panic!("{error}"),

@@ -10,7 +10,7 @@ use crate::limits::{self, TooShort};
 use crate::options::{Address, ClusterConfig};
 use crate::settings::Settings;
 use beanpole_raft::{SyncPolicy, Timing};
-use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
+use beanpole_system::memory::Memory;
 
 /// The largest number that a configuration file can hold. Sums of larger ones could overflow.
 const NUMBER_MAX: u64 = i64::MAX.cast_unsigned();
@@ -58,15 +58,8 @@ pub(super) fn settings(settings: &Settings) -> Result<(), BuildError> {
 }
 
 fn numbers(settings: &Settings) -> Result<(), BuildError> {
-    let (memory, checkpoints) = (settings.memory_budget(), settings.checkpoints);
-    for (setting, value, least) in [
-        ("memory", memory, BUDGET_FLOOR_BYTES),
-        ("segment_size_max", settings.segment_size_max, limits::SEGMENT_SIZE_MAX_FLOOR),
-        ("disk_free_min", settings.disk_free_min, limits::DISK_FREE_MIN_FLOOR),
-        ("checkpoint_log_min", checkpoints.log_bytes_min, limits::CHECKPOINT_LOG_MIN_FLOOR),
-        ("checkpoint_ops_max", checkpoints.replay_ops_max, limits::CHECKPOINT_OPS_MAX_FLOOR),
-        ("other_files", settings.other_files, 0),
-    ] {
+    let memory = settings.memory_budget();
+    for (setting, value, least) in settings.floors() {
         within(setting, value.into(), least..=NUMBER_MAX)?;
     }
     if let Some(bytes @ 1..) = settings.finished_memory {

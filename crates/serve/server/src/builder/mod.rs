@@ -15,7 +15,7 @@ use crate::access::Names;
 use crate::error::ServerError;
 use crate::keyring::Keyring;
 use crate::listener::Ports;
-use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
+use crate::options::{Address, ClusterConfig, Enrolment, Machine, TlsConfig};
 use crate::server::Server;
 use crate::settings::Settings;
 use beanpole_datadir::Restart;
@@ -46,25 +46,13 @@ impl Server {
     /// A builder for a single server that keeps its jobs in memory and listens on `127.0.0.1:11300`. Its other defaults
     /// are those of the `beanpole` program.
     pub fn builder() -> ServerBuilder {
-        let (settings, machine) = Default::default();
-        ServerBuilder { settings, listen: None, inherited: None, machine }
+        Settings::default().into()
     }
+}
 
-    /// Starts a server like [`BoundServer::spawn`], but checks neither the options nor the runtime, which must have a
-    /// single thread. Prefer [`Self::builder`].
-    pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
-        BoundServer { settings: options.into(), machine, ports }.spawn()
-    }
-
-    /// [`Self::start`] with [`ServerBuilder::restart`]. The simulation needs options that a builder refuses.
-    #[cfg(beanpole_sim)]
-    pub fn start_with(
-        options: Options,
-        machine: Machine,
-        ports: Ports,
-        restart: Option<Arc<dyn Restart>>,
-    ) -> Self {
-        BoundServer { settings: Settings { restart, ..options.into() }, machine, ports }.spawn()
+impl From<Settings> for ServerBuilder {
+    fn from(settings: Settings) -> Self {
+        Self { settings, listen: None, inherited: None, machine: Machine::default() }
     }
 }
 
@@ -263,19 +251,32 @@ impl ServerBuilder {
     ///
     /// The runtime has several threads, a setting is invalid, or an address cannot be bound. With a Unix socket, also
     /// if the data directory is in use or cannot be opened.
-    pub async fn bind(self) -> Result<BoundServer, BuildError> {
-        let Self { mut settings, listen, inherited, machine } = self;
+    pub async fn bind(mut self) -> Result<BoundServer, BuildError> {
         check::runtime()?;
-        if let Some(text) = listen {
-            settings.listen = check::client_address(&text)?;
+        if let Some(text) = &self.listen {
+            self.settings.listen = check::client_address(text)?;
         }
-        check::settings(&settings)?;
-        let ports = Ports::bind_with(&settings, inherited).await.map_err(ServerError::from)?;
-        Ok(BoundServer { settings, machine, ports })
+        check::settings(&self.settings)?;
+        Ok(BoundServer::bind_unchecked(self.settings, self.machine, self.inherited).await?)
     }
 }
 
 impl BoundServer {
+    /// Like [`ServerBuilder::bind`], but checks neither the settings nor the runtime. The simulation needs smaller
+    /// limits than a builder accepts.
+    ///
+    /// # Errors
+    ///
+    /// An address cannot be bound. With a Unix socket, also if the data directory is in use or cannot be opened.
+    pub async fn bind_unchecked(
+        settings: Settings,
+        machine: Machine,
+        inherited: Option<Socket>,
+    ) -> Result<Self, ServerError> {
+        let ports = Ports::bind(&settings, inherited).await?;
+        Ok(Self { settings, machine, ports })
+    }
+
     /// Starts the server as a task of the current runtime, which must be the one that bound it, and returns at once.
     /// [`Server::until_ready`] reports whether the start succeeds.
     ///

@@ -137,7 +137,7 @@ async fn waiting_for_a_failed_start_never_hangs() {
     let bound = builder().data_dir(empty.path()).must_exist(true).bind().await.unwrap();
     let mut server = bound.spawn();
     assert!(matches!(server.until_ready().await, Err(ServerError::Start(_))));
-    assert!(matches!(server.until_ready().await, Err(ServerError::Failed(_))));
+    assert!(matches!(server.until_ready().await, Err(ServerError::Stopped)));
 }
 
 #[tokio::test]

@@ -16,12 +16,8 @@ pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Values that are constant while the process runs, and the storage gauges.
 pub(crate) struct MemberFacts {
-    /// The largest body of a job, bytes.
-    pub job_size_max: u32,
-    /// The value of `-s`, bytes.
-    pub segment_size_typed: u64,
-    /// Whether statistics quote names.
-    pub quotes_names: bool,
+    /// What the server was started with.
+    pub settings: Settings,
     /// Sixteen hexadecimal digits, different after each start. The first is a letter, because YAML reads
     /// digits alone, or digits around an `e`, as a number.
     pub id: String,
@@ -67,13 +63,8 @@ impl MemberFacts {
         let host = if world().is_none() { Host::of_process() } else { Host::default() };
         let started_boot_nanos = clock.boot_nanos();
         let id = id_of(random::number());
-        let Settings { job_size_max, quotes_names, .. } = *settings;
-        let segment_size_typed =
-            settings.segment_size_reported.unwrap_or(settings.segment_size_max);
         Self {
-            job_size_max,
-            segment_size_typed,
-            quotes_names,
+            settings: settings.clone(),
             id,
             host,
             cluster: settings.cluster.as_ref().map(|_| opened.cluster()),

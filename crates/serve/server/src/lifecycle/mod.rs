@@ -257,9 +257,7 @@ impl Lifecycle {
         {
             // A signal may have arrived during the shutdown.
             if let Some(why) = restart.obstacle() {
-                return Err(ServerError::Failed(format!(
-                    "this member cannot restart for its repair: {why}"
-                )));
+                return Err(ServerError::Restart(why));
             }
             tracing::warn!(target: "beanpole", "restarting to finish the repair of a damaged file");
             restart.restart();

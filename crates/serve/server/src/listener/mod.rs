@@ -9,6 +9,6 @@ mod second_start;
 mod socket;
 
 pub(crate) use listeners::{Listeners, Port};
-pub use ports::Ports;
+pub(crate) use ports::Ports;
 pub(crate) use second_start::PortsError;
 pub use socket::BindError;

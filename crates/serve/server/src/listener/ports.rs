@@ -1,41 +1,25 @@
 //! Binds the ports of a server. This is a separate step before the start, so that the process can drop its privileges
 //! in between.
 
-use std::io;
-
 use socket2::Socket;
 
 use super::listeners::Port;
 use super::second_start::{PortsError, claim_socket};
 use super::socket::{BindError, Bound};
-use crate::options::{Address, Options, TlsConfig};
+use crate::options::{Address, TlsConfig};
 use crate::settings::Settings;
 use beanpole_link::MemberPort;
 
 /// The ports for clients and for other members. Clients cannot connect yet.
-pub struct Ports {
+pub(crate) struct Ports {
     pub(crate) plain: Port,
     pub(crate) with_tls: Option<Port>,
     pub(crate) members: Option<MemberPort>,
 }
 
 impl Ports {
-    /// Binds the addresses of `options`. `inherited` is a listening socket that replaces [`Options::listen`].
-    ///
-    /// # Errors
-    ///
-    /// [`BindError`].
-    pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
-        Self::bind_with(&options.clone().into(), inherited).await.map_err(|error| match error {
-            PortsError::Bind(error) => error,
-            PortsError::Directory(error) => BindError::Bind {
-                address: "Unix socket".to_owned(),
-                source: io::Error::other(error),
-            },
-        })
-    }
-
-    pub(crate) async fn bind_with(
+    /// Binds the addresses of `settings`. `inherited` is a listening socket that replaces [`Settings::listen`].
+    pub(crate) async fn bind(
         settings: &Settings,
         inherited: Option<Socket>,
     ) -> Result<Self, PortsError> {
@@ -50,12 +34,12 @@ impl Ports {
     }
 
     /// The plaintext address for clients, with the real port.
-    pub fn client_address(&self) -> String {
+    pub(crate) fn client_address(&self) -> String {
         self.plain.name().to_owned()
     }
 
     /// The local address of the port for other members.
-    pub fn member_address(&self) -> Option<String> {
+    pub(crate) fn member_address(&self) -> Option<String> {
         self.members.as_ref().map(|port| port.local_addr().to_string())
     }
 }
