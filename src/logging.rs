@@ -11,7 +11,7 @@ use beanpole_config::LogFormat;
 use beanpole_system::stderr;
 
 /// Begins to log. `-V` adds a line for each connection, `-VV` one for each command.
-pub fn start(verbosity: u8, format: LogFormat) {
+pub(crate) fn start(verbosity: u8, format: LogFormat) {
     let level = match verbosity {
         0 => LevelFilter::INFO,
         1 => LevelFilter::DEBUG,

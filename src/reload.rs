@@ -10,8 +10,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::time::timeout;
 
 use crate::signals::Signals;
-use beanpole_config::AddedSettings;
-use beanpole_server::access::Names;
+use beanpole_config::Config;
 use beanpole_system::task;
 use beanpole_tls::Tls;
 
@@ -35,14 +34,12 @@ struct Watched {
     last_error: String,
 }
 
-/// Handles SIGHUP from now on, in a task of its own. Without files the signal does nothing.
-pub(crate) fn start(
-    tls: Option<&Arc<Tls>>,
-    names: Option<&Arc<Names>>,
-    added: &AddedSettings,
-) -> io::Result<()> {
+/// Handles SIGHUP from now on, in a task of its own. Without files the signal does nothing. `config` is that of a
+/// server, which may also have tokens and the key of its CA.
+pub(crate) fn start(tls: Option<&Arc<Tls>>, config: Option<&Config>) -> io::Result<()> {
     let hangups = Signals::new(&[SignalKind::hangup()])?;
-    let (issuing, keyring) = (added.issuing.clone(), added.keyring.clone());
+    let (issuing, keyring) =
+        config.map(|it| (it.issuing.clone(), it.keyring.clone())).unwrap_or_default();
     let (mut all, is_issuing) = (Vec::new(), issuing.is_some());
     if let Some(tls) = tls.cloned() {
         let logged = Mutex::new(tls.warnings());
@@ -64,7 +61,7 @@ pub(crate) fn start(
         }
         all.push(Watched::new("certificates", "certificates", Arc::new(reload)));
     }
-    if let Some(names) = names.cloned() {
+    if let Some(names) = config.and_then(|it| it.server.names.clone()) {
         let reload = move || names.reload().map_err(|error| error.to_string());
         all.push(Watched::new("tokens", "tokens and permissions", Arc::new(reload)));
     }

@@ -24,7 +24,7 @@ use crate::server::{self, Declared, Reexec, RunError};
 use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
-    Address, Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
+    Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
     metrics_of_server, path_parser, read_declaration, review_declaration,
 };
 use beanpole_declared::{Declaration, Fate, Peers};
@@ -33,6 +33,7 @@ use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Repl
 use beanpole_protocol::parse_seconds;
 use beanpole_raft::{REPAIR_WAIT_MAX, StartError};
 use beanpole_server::access::Names;
+use beanpole_server::{Address, ServerError};
 use beanpole_setup::{DeclaredMember, HostLock, MemberAddress, SetupError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::disk::RealDisk;
@@ -122,13 +123,13 @@ impl Arguments {
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
             self.check(&member, &peers.declaration(), mistakes)?;
-            config.data_dir = Some(member.layout.data_dir.clone());
-            config.listen = Address::Unix(PathBuf::new());
+            config.server.data_dir = Some(member.layout.data_dir.clone());
+            config.server.listen = Address::Unix(PathBuf::new());
             preflight::warn(&config, Some(&member.address.member_listen()));
             print("The declaration is valid for this host.\n");
             return Ok(());
         }
-        // A declaration that has started 0.4.0 must still start.
+        // A running cluster may have such a declaration, and its members must be able to restart.
         mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
         // The unit retries while another server has the directory, which is futile if the start would then fail.
         if matches!(HostLock::require_no_server(&member.layout), Err(SetupError::Refused(_))) {
@@ -238,21 +239,19 @@ impl Arguments {
         let layout = &member.layout;
         let flags = Settings { data_dir: Some(layout.data_dir.clone()), ..Settings::default() };
         let variables = self.flags.remaining(std::env::vars_os()).into_iter();
-        let (loaded, added) =
-            Loaded::read_with(Some(&layout.config), &flags, &Default::default(), variables)
-                .map_err(usage)?;
+        let loaded = Loaded::read(Some(&layout.config), &flags, variables).map_err(usage)?;
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
         let peers = Arc::clone(&declared.peers);
         let restart = Reexec::new(std::env::args_os().skip(1).collect(), "--check-restart");
-        let Err(error) = server::serve(loaded.config, &added, Some(declared), Some(restart)).await
-        else {
+        let Err(error) = server::run(loaded.config, Some(declared), restart).await else {
             return Ok(());
         };
-        let fate = match (&error, member.identity()) {
-            (RunError::Expelled(_), Some(identity)) => {
+        let RunError::Server(ended) = &error else { return Err(server_failed(&error)) };
+        let fate = match (ended, member.identity()) {
+            (ServerError::Expelled(_), Some(identity)) => {
                 peers.fate(identity, member.is_rolled_back()).await
             }
-            (RunError::Start(StartError::Open(cause)), Some(identity))
+            (ServerError::Start(StartError::Open(cause)), Some(identity))
                 if cause.is_damaged_log() =>
             {
                 let mut stop = stop_signals().map_err(failed)?;
@@ -262,7 +261,9 @@ impl Arguments {
                 }
             }
             // The others refuse a copy to a member that was rolled back or removed.
-            (RunError::Start(StartError::Open(cause)), Some(identity)) if cause.is_repairable() => {
+            (ServerError::Start(StartError::Open(cause)), Some(identity))
+                if cause.is_repairable() =>
+            {
                 peers.fate(identity, member.is_rolled_back()).await
             }
             _ => None,

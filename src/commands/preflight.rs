@@ -7,7 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use nix::unistd::User;
 
 use super::exit::say;
-use beanpole_config::{Address, Config};
+use beanpole_config::Config;
+use beanpole_server::Address;
 use beanpole_system::disk::RealDisk;
 use beanpole_wal::identity;
 
@@ -17,10 +18,12 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
     if let Some(name) = config.user.as_ref().filter(|it| matches!(User::from_name(it), Ok(None))) {
         found.push(format!("the user {name} does not exist"));
     }
-    if let Some(dir) = &config.data_dir {
+    if let Some(dir) = &config.server.data_dir {
         if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
             found.push(format!("{} is not a directory", file.display()));
-        } else if config.must_exist && matches!(identity::is_there(&RealDisk, dir), Ok(false)) {
+        } else if config.server.must_exist
+            && matches!(identity::is_there(&RealDisk, dir), Ok(false))
+        {
             found.push(format!("must_exist is set, but {} has no data", dir.display()));
         }
     }
@@ -37,7 +40,7 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
 
 /// Those with a host name are left out, so that the check needs no DNS.
 fn listeners(config: &Config, member_listen: Option<&String>) -> Vec<(&'static str, SocketAddr)> {
-    let clients = match &config.listen {
+    let clients = match &config.server.listen {
         Address::Tcp { host, port } => {
             host.parse::<IpAddr>().ok().map(|ip| ("listen", (ip, *port).into()))
         }
@@ -45,7 +48,7 @@ fn listeners(config: &Config, member_listen: Option<&String>) -> Vec<(&'static s
     };
     let others = [
         ("metrics", config.metrics.as_ref()),
-        ("tls_listen", config.tls.as_ref().and_then(|it| it.listen.as_ref())),
+        ("tls_listen", config.server.tls.as_ref().and_then(|it| it.listen.as_ref())),
         ("cluster.listen", member_listen),
     ];
     let others =

@@ -1,6 +1,8 @@
 //! The server's flags, and its exit statuses. The flags of beanstalkd have its errors, and a long name in addition.
 
+use std::error::Error;
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,13 +18,13 @@ use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, p
 use super::{demo, help};
 use crate::logging;
 use crate::server::{self, Reexec, RunError};
-use beanpole_config::{
-    AddedSettings, Config, Loaded, NumberError, PathError, Settings, path_parser,
-};
+use beanpole_config::{Config, Loaded, NumberError, PathError, Settings, path_parser};
 use beanpole_planted::{self as planted, Bug};
+use beanpole_raft::StartError;
+use beanpole_server::ServerError;
 use beanpole_setup::{HostLock, Layout, Service};
 use beanpole_system::chain::Chain;
-use beanpole_system::stderr;
+use beanpole_system::{open_files, stderr, task};
 
 /// The user of `-u` does not exist.
 const EXIT_NO_USER: u8 = 33;
@@ -47,26 +49,22 @@ const SHORT_USAGE: &str = "Usage: beanpole [OPTIONS], or beanpole COMMAND [OPTIO
     args_override_self = true,
     help_template = help::OVERVIEW
 )]
-pub struct Arguments {
+pub(super) struct Arguments {
     /// Read settings from FILE (TOML); BEANPOLE_* variables and flags override it
     #[arg(long, value_name = "FILE", value_parser = path_parser())]
-    pub config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 
     /// Print the effective settings with their sources, and exit
     #[arg(long)]
-    pub check_config: bool,
+    pub(super) check_config: bool,
 
     /// The settings among the flags.
     #[command(flatten)]
-    pub settings: Settings,
-
-    /// The newer settings among the flags.
-    #[command(flatten)]
-    pub(crate) added: AddedSettings,
+    pub(super) settings: Settings,
 
     /// Exit when the parent process PID exits
     #[arg(long, value_name = "PID", hide = true)]
-    pub end_with_parent: Option<i32>,
+    pub(super) end_with_parent: Option<i32>,
 
     /// Accepted and ignored, as beanstalkd does
     #[arg(short, hide = true)]
@@ -78,11 +76,11 @@ pub struct Arguments {
 
     /// Print the version and exit
     #[arg(short, long)]
-    pub version: bool,
+    pub(super) version: bool,
 
     /// Print this help and exit
     #[arg(short, long)]
-    pub help: bool,
+    pub(super) help: bool,
 }
 
 impl Arguments {
@@ -91,18 +89,18 @@ impl Arguments {
     /// # Errors
     ///
     /// [`UsageError`], for exit status [`EXIT_USAGE`](super::exit::EXIT_USAGE).
-    pub fn read(arguments: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
+    pub(super) fn read(arguments: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
         Self::try_parse_from(arguments).map_err(|error| usage_error(&error))
     }
 
     /// A warning if there are flags that are ignored.
-    pub fn warning(&self) -> Option<&'static str> {
+    pub(super) fn warning(&self) -> Option<&'static str> {
         let text = "-c and -n have no effect: the log is compacted by checkpoints";
         (self.compact || self.no_compact).then_some(text)
     }
 
     /// The text of `-h`.
-    pub fn usage() -> String {
+    pub(super) fn usage() -> String {
         <Self as clap::CommandFactory>::command().render_help().to_string()
     }
 }
@@ -118,7 +116,7 @@ pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
             Ok(())
         }
         Ok(arguments) => serve(&arguments, flags, bug),
-        Err(error @ UsageError::OfCommand(_)) => Err(usage(error)),
+        Err(error @ UsageError::Refused { .. }) => Err(usage(error)),
         Err(error) => {
             let suggestion = match &error {
                 UsageError::UnknownArgument(word) if first.is_some_and(|it| it == **word) => {
@@ -145,13 +143,8 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         print(&format!("beanpole {}{notice}\n", env!("CARGO_PKG_VERSION")));
         return Ok(());
     }
-    let read = Loaded::read_with(
-        arguments.config.as_deref(),
-        &arguments.settings,
-        &arguments.added,
-        std::env::vars_os(),
-    );
-    let (mut loaded, added) = match read {
+    let read = Loaded::read(arguments.config.as_deref(), &arguments.settings, std::env::vars_os());
+    let mut loaded = match read {
         Ok(loaded) => loaded,
         Err(error) if error.is_about_listening() => return Err(end(EXIT_ADDRESS, error)),
         Err(error) => return Err(usage(error)),
@@ -166,7 +159,9 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     if arguments.check_config {
         return check_config(&loaded);
     }
-    if let Some(dir) = loaded.config.data_dir.as_deref().filter(|it| HostLock::is_interrupted(it)) {
+    if let Some(dir) =
+        loaded.config.server.data_dir.as_deref().filter(|it| HostLock::is_interrupted(it))
+    {
         let why = "was being replaced when `restore`, `cluster recover` or `join` was interrupted: repeat that command";
         return Err(end(EXIT_DATA_DIR, format!("{} {why}", dir.display())));
     }
@@ -186,14 +181,18 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     if arguments.config.as_ref().is_some_and(|path| !path.is_file()) {
         restart.forbid("its configuration came from a pipe");
     }
-    server::run_with(loaded.config, &added, Some(restart)).map_err(|error| server_failed(&error))
+    open_files::raise_limit();
+    let runtime = task::runtime().map_err(ServerError::cannot("start the runtime"));
+    let runtime = runtime.map_err(|error| server_failed(&error.into()))?;
+    task::block_on(&runtime, server::run(loaded.config, None, restart))
+        .map_err(|error| server_failed(&error))
 }
 
 /// Whether the unit's configuration file has been emptied, as by a power failure just after an edit.
 fn has_lost_its_settings(arguments: &Arguments, config: &Config) -> bool {
     let packaged = arguments.config.as_ref().filter(|_| has_packaged_config(arguments));
     let is_empty = packaged.is_some_and(|path| path.metadata().is_ok_and(|it| it.len() == 0));
-    is_empty && config.data_dir.is_none() && Service::MEMBER.dir().join("identity").exists()
+    is_empty && config.server.data_dir.is_none() && Service::MEMBER.dir().join("identity").exists()
 }
 
 fn has_packaged_config(arguments: &Arguments) -> bool {
@@ -212,13 +211,13 @@ fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
     Service::MEMBER.is_available()
         && has_packaged_config(arguments)
         && arguments.settings.data_dir.is_none()
-        && config.data_dir.as_ref().and_then(is_its_data) == Some(true)
+        && config.server.data_dir.as_ref().and_then(is_its_data) == Some(true)
 }
 
 /// Logs why the server has ended, and returns the status.
 pub(super) fn server_failed(error: &RunError) -> ExitCode {
-    let (text, status) = (Chain(error).to_string(), exit_status(error));
-    let fix = match status == EXIT_DATA_DIR && text.contains("Permission denied") {
+    let status = exit_status(error);
+    let fix = match status == EXIT_DATA_DIR && is_denied(error) {
         true => {
             ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R USER: DIR`"
         }
@@ -228,20 +227,29 @@ pub(super) fn server_failed(error: &RunError) -> ExitCode {
         }
         false => "",
     };
-    tracing::error!(target: "beanpole", "{text}{fix}");
+    tracing::error!(target: "beanpole", "{}{fix}", Chain(error));
     ExitCode::from(status)
 }
 
+fn is_denied(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |&error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
 fn is_damage(error: &RunError) -> bool {
-    matches!(error, RunError::Start(beanpole_raft::StartError::Open(cause)) if cause.is_damage())
+    matches!(error, RunError::Server(ServerError::Start(StartError::Open(cause))) if cause.is_damage())
 }
 
 /// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.
 fn check_config(loaded: &Loaded) -> Step {
     print(&loaded.description);
     loaded.warnings.iter().for_each(|warning| say(warning));
-    super::preflight::warn(&loaded.config, loaded.config.cluster.as_ref().map(|it| &it.listen));
-    let tls = loaded.config.tls.as_ref().filter(|_| loaded.config.cluster.is_some());
+    super::preflight::warn(
+        &loaded.config,
+        loaded.config.server.cluster.as_ref().map(|it| &it.listen),
+    );
+    let tls = loaded.config.server.tls.as_ref().filter(|_| loaded.config.server.cluster.is_some());
     if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
         return Err(usage("tls_only is set, and other members would reject this certificate"));
     }
@@ -252,10 +260,12 @@ fn exit_status(error: &RunError) -> u8 {
     match error {
         RunError::NoSuchUser(_) => EXIT_NO_USER,
         RunError::Become { .. } => EXIT_USER,
-        RunError::Bind(_) => EXIT_ADDRESS,
-        RunError::Expelled(_) => EXIT_EXPELLED,
-        RunError::Start(error) if error.is_about_the_directory() => EXIT_DATA_DIR,
-        RunError::Start(_) | RunError::Failed(_) | RunError::System { .. } => EXIT_FAILED,
+        RunError::Server(ServerError::Bind(_)) => EXIT_ADDRESS,
+        RunError::Server(ServerError::Expelled(_)) => EXIT_EXPELLED,
+        RunError::Server(ServerError::Start(error)) if error.is_about_the_directory() => {
+            EXIT_DATA_DIR
+        }
+        RunError::Server(_) | RunError::Refused(_) => EXIT_FAILED,
     }
 }
 
@@ -285,9 +295,9 @@ fn usage_error(error: &clap::Error) -> UsageError {
 /// The error for a value that a function of [`beanpole_config`] has refused. A size gets the words of beanstalkd,
 /// which also calls the value of `-f` one.
 fn invalid_value(error: &clap::Error, (flag, is_size): (&str, bool), value: String) -> UsageError {
-    let source = std::error::Error::source(error);
+    let source = error.source();
     if let Some(cause) = source.filter(|it| !is_size && !it.is::<PathError>()) {
-        return UsageError::OfCommand(format!("invalid value for {flag}: {value}: {cause}"));
+        return UsageError::Refused { flag: flag.to_owned(), value, why: cause.to_string() };
     }
     if let Some(NumberError::TooLarge { most }) = source.and_then(|it| it.downcast_ref()) {
         return UsageError::TooLarge { value, most: *most };
@@ -296,7 +306,7 @@ fn invalid_value(error: &clap::Error, (flag, is_size): (&str, bool), value: Stri
     if let Some(cause) = source.and_then(|it| it.downcast_ref::<DurationError>())
         && *cause != DurationError::Syntax
     {
-        return UsageError::OfCommand(format!("invalid value for {flag}: {value}: {cause}"));
+        return UsageError::Refused { flag: flag.to_owned(), value, why: cause.to_string() };
     }
     match source.and_then(|it| it.downcast_ref::<PathError>()) {
         Some(why) => UsageError::Path { flag: flag.to_owned(), value, why: why.clone() },
@@ -321,6 +331,7 @@ fn short_form(flag: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use beanpole_wal::error::{Fault, Part};
 
     fn read(line: &str) -> Result<Arguments, UsageError> {
         Arguments::read(line.split(' ').map(OsString::from))
@@ -381,6 +392,18 @@ mod tests {
             error("beanpole --config=~/q").starts_with("invalid --config \"~/q\": only a shell")
         );
         assert_eq!(error("beanpole --data-dir="), "invalid -b \"\": the path is empty");
+    }
+
+    #[test]
+    fn a_denied_file_of_the_data_directory_is_recognized() {
+        let failed = |kind: io::ErrorKind| {
+            let fault = Fault::Io { action: "open", source: kind.into() };
+            RunError::Server(ServerError::Start(StartError::Open(
+                Part::Log.fault("log", fault).into(),
+            )))
+        };
+        assert!(is_denied(&failed(io::ErrorKind::PermissionDenied)));
+        assert!(!is_denied(&failed(io::ErrorKind::NotFound)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 
 /// The most requests that are served at a time, not counting health checks. Others wait.
-pub const REQUESTS_MAX: usize = 16;
+const REQUESTS_MAX: usize = 16;
 
 /// The most open connections.
 pub(crate) const CONNECTIONS_MAX: usize = 4 * REQUESTS_MAX;

@@ -15,7 +15,6 @@ mod scrapes;
 mod tests;
 
 pub(crate) use connections::CONNECTIONS_MAX;
-pub use connections::REQUESTS_MAX;
 pub(crate) use loopback::LoopbackPort;
 pub(crate) use own_console::OwnConsole;
 pub use port::MetricsPort;

@@ -17,9 +17,9 @@ use hyper_util::rt::TokioIo;
 
 use super::connections::{Slot, accept_all};
 use crate::reload;
-use beanpole_config::TlsConfig;
 use beanpole_console::{self as console, Console};
 use beanpole_metrics::{Board, Family, Format, Selection};
+use beanpole_server::TlsConfig;
 use beanpole_server::access::{Access, CertificateRefusal, Names};
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;

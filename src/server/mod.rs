@@ -4,9 +4,6 @@ mod process;
 mod restart;
 mod run;
 
-pub use beanpole_server::BindError;
-pub(crate) use process::Declared;
-pub use process::RunError;
+pub(crate) use process::{Declared, RunError};
 pub(crate) use restart::Reexec;
-pub use run::run;
-pub(crate) use run::{run_with, serve};
+pub(crate) use run::run;

@@ -9,14 +9,13 @@ use tokio::signal::unix::SignalKind;
 use super::restart::Reexec;
 use crate::reload;
 use crate::signals::{Signals, stop_signals};
-use beanpole_config::{AddedSettings, Config};
+use beanpole_config::Config;
 use beanpole_declared::Peers;
-use beanpole_raft::StartError;
 use beanpole_server::{BindError, BuildError, Server, ServerError};
 
 /// Why the server could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunError {
     /// No such user.
     #[error("unknown user {0}")]
     NoSuchUser(String),
@@ -28,52 +27,26 @@ pub enum RunError {
         /// What the kernel said.
         source: nix::Error,
     },
-    /// An address cannot be bound.
+    /// The server refuses a setting that the configuration has accepted.
     #[error(transparent)]
-    Bind(#[from] BindError),
-    /// The queue cannot be opened.
+    Refused(BuildError),
+    /// The server has failed, or a port or a system call of its process.
     #[error(transparent)]
-    Start(#[from] StartError),
-    /// The log stopped by itself.
-    #[error("{0}")]
-    Failed(String),
-    /// The member was removed from its cluster, or its state differs from that of the others.
-    #[error("{0}")]
-    Expelled(String),
-    /// The operating system has refused a call.
-    #[error("cannot {what}: {source}")]
-    System {
-        /// What the call was for.
-        what: &'static str,
-        /// What it said.
-        source: io::Error,
-    },
+    Server(#[from] ServerError),
 }
 
-impl From<ServerError> for RunError {
-    fn from(error: ServerError) -> Self {
+impl From<BuildError> for RunError {
+    fn from(error: BuildError) -> Self {
         match error {
-            ServerError::Bind(error) => Self::Bind(error),
-            ServerError::Start(error) => Self::Start(error),
-            ServerError::Failed(reason) => Self::Failed(reason),
-            ServerError::Expelled(reason) => Self::Expelled(reason),
-            ServerError::System { what, source } => Self::System { what, source },
+            BuildError::Server(error) => Self::Server(error),
+            refused => Self::Refused(refused),
         }
     }
 }
 
-impl RunError {
-    /// Only a [`Config`] that was not loaded can have invalid settings, and this enum cannot get a variant for them.
-    pub(super) fn of_builder(error: BuildError) -> Self {
-        match error {
-            BuildError::Server(error) => error.into(),
-            invalid => Self::Failed(invalid.to_string()),
-        }
-    }
-
-    /// The error when the operating system refuses `what`.
-    pub(super) fn cannot(what: &'static str) -> impl FnOnce(io::Error) -> Self {
-        move |source| Self::System { what, source }
+impl From<BindError> for RunError {
+    fn from(error: BindError) -> Self {
+        Self::Server(error.into())
     }
 }
 
@@ -97,12 +70,8 @@ pub(super) struct ServerSignals {
 
 impl ServerSignals {
     /// Also lets SIGHUP read certificates and tokens again.
-    pub(super) fn new(
-        config: &Config,
-        added: &AddedSettings,
-        declared: Option<Declared>,
-    ) -> io::Result<Self> {
-        reload::start(config.tls.as_ref().map(|config| &config.tls), config.names.as_ref(), added)?;
+    pub(super) fn new(config: &Config, declared: Option<Declared>) -> io::Result<Self> {
+        reload::start(config.server.tls.as_ref().map(|it| &it.tls), Some(config))?;
         // Under `ulimit -f`, a write then fails with an error that names its file, instead of killing the process.
         Signals::new(&[SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())])?;
         let (stop, delay) = match declared {
@@ -119,19 +88,19 @@ impl ServerSignals {
     pub(super) async fn control(
         mut self,
         mut server: Server,
-        restart: Option<&Reexec>,
+        restart: &Reexec,
     ) -> Result<(), ServerError> {
         loop {
             tokio::select! {
                 error = server.failed() => return Err(error),
                 () = self.stop.next() => break,
                 () = self.drain.next() => {
-                    restart.inspect(|it| it.forbid("it is draining, and would accept puts again"));
+                    restart.forbid("it is draining, and would accept puts again");
                     server.drain();
                 }
             }
         }
-        restart.inspect(|it| it.forbid("it is stopping"));
+        restart.forbid("it is stopping");
         if let Some((peers, limit, leave_wait)) = &self.delay {
             let administrator = server.administrator();
             tokio::select! {

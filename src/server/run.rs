@@ -8,11 +8,10 @@ use nix::unistd::{Gid, Uid, User};
 use super::process::{Declared, RunError, ServerSignals};
 use super::restart::Reexec;
 use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
-use beanpole_config::{AddedSettings, Address, Config, StatsFormat};
+use beanpole_config::Config;
 use beanpole_console::Console;
-use beanpole_server::{BindError, Machine, Server, ServerBuilder};
+use beanpole_server::{Address, BindError, Machine, Server, ServerBuilder, ServerError, Settings};
 use beanpole_system::clock::Clock;
-use beanpole_system::open_files;
 use beanpole_system::task;
 
 /// Descriptors for the runtime of the metrics port, its listener and its connections.
@@ -21,7 +20,8 @@ const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
 /// Only root may bind a lower port.
 const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
-/// Serves clients until a signal stops the process.
+/// Serves clients in the current runtime, until a signal stops the process. A member uses `restart` to repair
+/// damaged files.
 ///
 /// When it returns `Ok`, all accepted commands are answered, unless a client did not read its replies, or the
 /// member was not part of a majority.
@@ -29,64 +29,33 @@ const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 /// # Errors
 ///
 /// [`RunError`]. None of them loses an acknowledged job.
-pub fn run(config: Config) -> Result<(), RunError> {
-    run_with(config, &AddedSettings::default(), None)
-}
-
-/// Like [`run`], with the settings that are not in [`Config`]. With `restart`, a member repairs damaged files.
-///
-/// # Errors
-///
-/// As [`run`].
-pub(crate) fn run_with(
+pub(crate) async fn run(
     config: Config,
-    added: &AddedSettings,
-    restart: Option<Arc<Reexec>>,
-) -> Result<(), RunError> {
-    open_files::raise_limit();
-    let runtime = task::runtime().map_err(RunError::cannot("start the runtime"))?;
-    task::block_on(&runtime, serve(config, added, None, restart))
-}
-
-/// Like [`run_with`], in the current runtime.
-pub(crate) async fn serve(
-    config: Config,
-    added: &AddedSettings,
     declared: Option<Declared>,
-    restart: Option<Arc<Reexec>>,
+    restart: Arc<Reexec>,
 ) -> Result<(), RunError> {
     let peers = declared.as_ref().map(|it| Arc::clone(&it.peers));
-    let signals = ServerSignals::new(&config, added, declared)
-        .map_err(RunError::cannot("install signal handlers"))?;
-    if let Some(restart) = &restart {
-        restart.watch_signals().map_err(RunError::cannot("install signal handlers"))?;
-    }
+    let signals = ServerSignals::new(&config, declared)
+        .map_err(ServerError::cannot("install signal handlers"))?;
+    restart.watch_signals().map_err(ServerError::cannot("install signal handlers"))?;
     // Under a limit of threads, this one must exist before optional ones take the rest. The runtime keeps it.
     drop(task::blocking(|| ()).await);
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
-    let mut builder = builder(&config, added)
-        .peers(peers)
-        .machine(machine)
-        .restart(restart.clone().map(|it| it as _));
+    let settings =
+        Settings { peers, restart: Some(Arc::clone(&restart) as _), ..settings(&config) };
+    let mut builder = ServerBuilder::from(settings).machine(machine);
     let inherited = crate::activation::inherited_socket().map_err(BindError::Inherited)?;
-    let own_address = inherited.is_none().then_some(&config.listen);
+    let own_address = inherited.is_none().then_some(&config.server.listen);
     if let Some(socket) = inherited {
-        let socket = match &restart {
-            Some(restart) => restart.keep(socket).map_err(BindError::Inherited)?,
-            None => socket,
-        };
-        builder = builder.inherited_socket(socket);
+        builder = builder.inherited_socket(restart.keep(socket).map_err(BindError::Inherited)?);
     }
     // These come first: a start that fails here must not have replaced a running server's Unix socket.
     let user = config.user.as_deref().map(find_user).transpose()?;
     let metrics = metrics_port(&config)?;
-    let bound = builder.bind().await.map_err(RunError::of_builder)?;
+    let bound = builder.bind().await?;
     if let Some(User { name, uid, gid, .. }) = user {
-        if let Some(restart) = &restart
-            && uid != Uid::current()
-            && !can_bind_again(&config, own_address, uid)
-        {
+        if uid != Uid::current() && !can_bind_again(&config, own_address, uid) {
             restart.forbid("the user of -u may not open its ports or its socket");
         }
         drop_to(uid, gid).map_err(|source| RunError::Become { user: name, source })?;
@@ -95,48 +64,28 @@ pub(crate) async fn serve(
     let server = bound.spawn();
     if let Some(port) = metrics {
         let console = config.console.then(|| console(&config, &server, clock));
-        port.with_tokens(config.names)
-            .allowing_plaintext(added.metrics_plaintext)
-            .start(server.board(), config.tls, console)
-            .map_err(RunError::cannot("serve metrics"))?;
+        port.with_tokens(config.server.names)
+            .allowing_plaintext(config.metrics_plaintext)
+            .start(server.board(), config.server.tls, console)
+            .map_err(ServerError::cannot("serve metrics"))?;
     } else {
-        include_file_metrics(&server.board(), config.tls);
+        include_file_metrics(&server.board(), config.server.tls);
     }
-    Ok(signals.control(server, restart.as_deref()).await?)
+    Ok(signals.control(server, &restart).await?)
 }
 
-fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {
-    let builder = Server::builder()
-        .sync(config.sync)
-        .listen_address(config.listen.clone())
-        .tls(config.tls.clone())
-        .tokens(config.names.clone())
-        .enrolment(added.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)))
-        .keyring(added.keyring.clone().map(|it| it as _))
-        .job_size_max(config.job_size_max)
-        .segment_size_max(config.segment_size_max)
-        .segment_size_reported(config.segment_size_typed)
-        .memory(config.memory)
-        // Without an admin socket or a console, nobody could read the records.
-        .finished_memory(if config.data_dir.is_some() || config.console {
-            added.finished_memory
-        } else {
-            Some(0)
-        })
-        .disk_free_min(config.disk_free_min)
-        .checkpoint_log_min(config.checkpoint_log_min)
-        .checkpoint_ops_max(config.checkpoint_ops_max)
-        .quotes_names(added.stats_format.unwrap_or_default() == StatsFormat::Quoted)
-        // Monitors and remote consoles read them on the member port.
-        .posts_metrics(
-            config.metrics.is_some() || config.cluster.is_some() && config.names.is_some(),
-        )
-        .other_files(if config.metrics.is_some() { METRICS_FILES } else { 0 })
-        .cluster(config.cluster.clone());
-    match &config.data_dir {
-        Some(dir) => builder.data_dir(dir).must_exist(config.must_exist),
-        None => builder,
+/// Completes the server's settings with what follows from the other ports of this process.
+fn settings(config: &Config) -> Settings {
+    let mut settings = config.server.clone();
+    // Without an admin socket or a console, nobody could read the records.
+    if settings.data_dir.is_none() && !config.console {
+        settings.finished_memory = Some(0);
     }
+    // Monitors and remote consoles read them on the member port.
+    settings.posts_metrics =
+        config.metrics.is_some() || settings.cluster.is_some() && settings.names.is_some();
+    settings.other_files = if config.metrics.is_some() { METRICS_FILES } else { 0 };
+    settings
 }
 
 /// The console is connected only when the server runs: until then, its pages need not wait for the server's thread.
@@ -170,8 +119,8 @@ fn can_bind_again(config: &Config, listen: Option<&Address>, user: Uid) -> bool 
     });
     let others = [
         config.metrics.as_ref(),
-        config.cluster.as_ref().map(|it| &it.listen),
-        config.tls.as_ref().and_then(|it| it.listen.as_ref()),
+        config.server.cluster.as_ref().map(|it| &it.listen),
+        config.server.tls.as_ref().and_then(|it| it.listen.as_ref()),
     ];
     let mut ports =
         others.into_iter().flatten().filter_map(|it| it.rsplit(':').next()?.parse::<u16>().ok());

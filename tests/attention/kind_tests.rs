@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::sync::Arc;
 
-use beanpole::metrics::MetricsPort;
+use beanpole::MetricsPort;
 use beanpole_admin::AdminSocket;
 use beanpole_console::Console;
 use beanpole_metrics::{Board, attention_families};

@@ -1,24 +1,21 @@
 //! Turns merged settings into a [`Config`], or refuses them.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::added::AddedSettings;
 use super::error::ConfigError;
+use super::issuing::{Issuing, extra_hosts};
+use super::keyring::MemberKeyring;
 use super::path::{PathError, read_path};
-use super::settings::{LogFormat, Settings};
+use super::settings::{LogFormat, Settings, StatsFormat};
 use super::{cluster, tls};
 use beanpole_console::Password;
-use beanpole_raft::SyncPolicy;
+use beanpole_raft::{CheckpointLimits, SyncPolicy};
 use beanpole_server::access::Names;
 use beanpole_server::address::read_listened;
-use beanpole_server::limits::{
-    CHECKPOINT_LOG_MIN_FLOOR, CHECKPOINT_OPS_MAX_FLOOR, DISK_FREE_MIN_FLOOR,
-    SEGMENT_SIZE_MAX_FLOOR, job_size_most,
-};
-use beanpole_server::{Address, ClusterConfig, TlsConfig};
+use beanpole_server::limits::{SEGMENT_SIZE_MAX_FLOOR, job_size_most};
+use beanpole_server::{Address, Settings as ServerSettings};
 use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine, Memory};
 
 /// The highest verbosity. Larger values mean the same.
@@ -27,124 +24,116 @@ const VERBOSITY_MAX: u8 = 2;
 /// Defaults are merged before settings are checked.
 pub(super) const HAS_DEFAULT: &str = "this setting has a default";
 
-/// Checked settings.
+/// Checked settings: those of the server, and those of the process around it.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The directory for jobs. `None`: they are in memory only.
-    pub data_dir: Option<PathBuf>,
-    /// Refuse to start on an empty data directory.
-    pub must_exist: bool,
-    /// When the log is synced.
-    pub sync: SyncPolicy,
-    /// The address for clients.
-    pub listen: Address,
+    /// What the server is started with.
+    pub server: ServerSettings,
     /// Where metrics and health checks are served, HOST:PORT. Port 0 lets the system choose.
     pub metrics: Option<String>,
+    /// Whether other hosts can read them without TLS, whatever the TLS settings say.
+    pub metrics_plaintext: bool,
     /// Whether the web console is served there.
     pub console: bool,
     /// `None`: the console is read-only, and for this machine.
     pub console_password: Option<Password>,
-    /// `None`: nothing is encrypted.
-    pub tls: Option<TlsConfig>,
-    /// Who may do what. `None`: everybody may do everything.
-    pub names: Option<Arc<Names>>,
     /// The user that the process becomes after binding the address.
     pub user: Option<String>,
-    /// The largest body of a job, bytes.
-    pub job_size_max: u32,
-    /// The largest file of the log, bytes.
-    pub segment_size_max: u64,
-    /// The size before it was raised to the minimum, for `stats`.
-    pub segment_size_typed: u64,
-    /// The memory budget, bytes.
-    pub memory: u64,
-    /// Puts leave this much room on the disk, beside the room for checkpoints, bytes.
-    pub disk_free_min: u64,
-    /// The next checkpoint is written when the log since the last one has this size, bytes.
-    pub checkpoint_log_min: u64,
-    /// The next checkpoint is written after this many ops at the latest.
-    pub checkpoint_ops_max: u64,
     /// The format of the log.
     pub log_format: LogFormat,
     /// How much to log: 0, 1 or 2.
     pub verbosity: u8,
-    /// `None`, unless the process is a member of a cluster or waits to become one. Then there is a data
-    /// directory, and every change is synced before its reply.
-    pub cluster: Option<ClusterConfig>,
+    /// `None`, unless the member has the key of its CA.
+    pub issuing: Option<Arc<Issuing>>,
+    /// `None`, unless the member also has its keys in the files that the set-up has written.
+    pub keyring: Option<Arc<MemberKeyring>>,
 }
 
 impl Config {
-    /// Checks settings that have the defaults in them.
-    pub(super) fn check(
-        settings: &Settings,
-        added: &AddedSettings,
-        machine: &Machine,
-    ) -> Result<Self, ConfigError> {
-        let memory = memory(settings, machine)?;
-        check_finished_memory(added.finished_memory, memory)?;
-        // A larger value is lowered, not refused, because users of beanstalkd ask for more than they need.
-        let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most(memory));
-        let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
-        let sync = sync_policy(settings);
-        let cluster = settings.cluster.as_ref().map(cluster::check).transpose()?;
-        if cluster.is_some() && settings.data_dir.is_none() {
-            return Err(ConfigError::Missing { key: "data_dir" });
-        }
-        if cluster.is_some() && sync != SyncPolicy::Always {
-            return Err(ConfigError::WeakSyncInCluster);
-        }
+    /// Checks settings that have the defaults in them, except for those of [`Self::open_ca_key`].
+    pub(super) fn check(settings: &Settings, machine: &Machine) -> Result<Self, ConfigError> {
         Ok(Self {
-            data_dir: settings.data_dir.clone(),
-            must_exist: settings.must_exist,
-            sync,
-            listen: address(settings)?,
+            server: server(settings, machine)?,
             metrics: metrics_address(settings)?,
+            metrics_plaintext: settings.metrics_plaintext,
             console: settings.console,
             console_password: console_password(settings)?,
-            tls: tls::check(settings)?,
-            names: settings.tokens.as_deref().map(Names::open).transpose()?.map(Arc::new),
             user: settings.user.clone(),
-            job_size_max: u32::try_from(job_size_max).expect("the limit fits 32 bits"),
-            segment_size_max: segment_size_typed.max(SEGMENT_SIZE_MAX_FLOOR),
-            segment_size_typed,
-            memory,
-            disk_free_min: at_least("disk_free_min", settings.disk_free_min, DISK_FREE_MIN_FLOOR)?,
-            checkpoint_log_min: at_least(
-                "checkpoint_log_min",
-                settings.checkpoint_log_min,
-                CHECKPOINT_LOG_MIN_FLOOR,
-            )?,
-            checkpoint_ops_max: at_least(
-                "checkpoint_ops_max",
-                settings.checkpoint_ops_max,
-                CHECKPOINT_OPS_MAX_FLOOR,
-            )?,
             log_format: settings.log_format.expect(HAS_DEFAULT),
             verbosity: settings.verbose.min(VERBOSITY_MAX),
-            cluster,
+            issuing: None,
+            keyring: None,
         })
+    }
+
+    /// Checks `tls_ca_key` and the settings that depend on it, and gives the server the means to issue certificates.
+    pub(super) fn open_ca_key(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+        let Some(key) = &settings.tls_ca_key else {
+            let needs = ConfigError::Needs { key: "tls_names", other: "tls_ca_key" };
+            return if settings.tls_names.is_some() { Err(needs) } else { Ok(()) };
+        };
+        let life = settings.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
+        let hosts = extra_hosts(settings.tls_names.as_deref())?;
+        let issuing = Arc::new(Issuing::check(settings, key, life)?.also_for(hosts));
+        if let (Some(tls), Some(cluster)) = (&self.server.tls, &self.server.cluster) {
+            let in_use = (&tls.tls, &cluster.secret);
+            self.keyring = MemberKeyring::open(settings, key, &issuing, in_use)?.map(Arc::new);
+        }
+        self.server.enrolment = Some(Arc::clone(&issuing.enrolment));
+        self.server.keyring = self.keyring.clone().map(|it| it as _);
+        self.issuing = Some(issuing);
+        Ok(())
     }
 }
 
-fn at_least(key: &'static str, asked: Option<u64>, floor: u64) -> Result<u64, ConfigError> {
-    let asked = asked.expect(HAS_DEFAULT);
-    match asked < floor {
-        true => Err(ConfigError::TooLittle { key, asked, floor }),
-        false => Ok(asked),
+fn server(settings: &Settings, machine: &Machine) -> Result<ServerSettings, ConfigError> {
+    let memory = memory(settings, machine)?;
+    check_finished_memory(settings.finished_memory, memory)?;
+    // A larger value is lowered, not refused, because users of beanstalkd ask for more than they need.
+    let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most(memory));
+    let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
+    let sync = sync_policy(settings);
+    let cluster = settings.cluster.as_ref().map(cluster::check).transpose()?;
+    if cluster.is_some() && settings.data_dir.is_none() {
+        return Err(ConfigError::Missing { key: "data_dir" });
+    }
+    if cluster.is_some() && sync != SyncPolicy::Always {
+        return Err(ConfigError::WeakSyncInCluster);
+    }
+    let server = ServerSettings {
+        data_dir: settings.data_dir.clone(),
+        must_exist: settings.must_exist && settings.data_dir.is_some(),
+        sync,
+        listen: address(settings)?,
+        tls: tls::check(settings)?,
+        names: settings.tokens.as_deref().map(Names::open).transpose()?.map(Arc::new),
+        job_size_max: u32::try_from(job_size_max).expect("the limit fits 32 bits"),
+        segment_size_max: segment_size_typed.max(SEGMENT_SIZE_MAX_FLOOR),
+        segment_size_reported: Some(segment_size_typed),
+        memory: Some(memory),
+        finished_memory: settings.finished_memory,
+        disk_free_min: settings.disk_free_min.expect(HAS_DEFAULT),
+        checkpoints: CheckpointLimits {
+            log_bytes_min: settings.checkpoint_log_min.expect(HAS_DEFAULT),
+            replay_ops_max: settings.checkpoint_ops_max.expect(HAS_DEFAULT),
+        },
+        quotes_names: settings.stats_format.expect(HAS_DEFAULT) == StatsFormat::Quoted,
+        cluster,
+        ..ServerSettings::default()
+    };
+    let too_little = server.floors().find(|(_, asked, floor)| asked < floor);
+    match too_little {
+        Some((key, asked, floor)) => Err(ConfigError::TooLittle { key, asked, floor }),
+        None => Ok(server),
     }
 }
 
 fn check_finished_memory(asked: Option<u64>, budget: u64) -> Result<(), ConfigError> {
     let range = Memory::finished_range(budget);
-    let Some(bytes) = asked.filter(|bytes| *bytes > 0 && !range.contains(bytes)) else {
-        return Ok(());
-    };
-    let why = format!(
-        "expected 0, or a size from {}K to {}M with this memory budget",
-        range.start() >> 10,
-        range.end() >> 20
-    );
-    Err(ConfigError::Variable { name: "finished_memory".to_owned(), value: bytes.to_string(), why })
+    match asked.filter(|bytes| *bytes > 0 && !range.contains(bytes)) {
+        Some(asked) => Err(ConfigError::FinishedMemory { asked, range }),
+        None => Ok(()),
+    }
 }
 
 fn memory(settings: &Settings, machine: &Machine) -> Result<u64, ConfigError> {

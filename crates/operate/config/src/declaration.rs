@@ -62,7 +62,7 @@ pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declar
 }
 
 /// The secret files of a declaration that every user can read.
-pub fn open_secret_files(path: &Path) -> Vec<PathBuf> {
+pub(crate) fn open_secret_files(path: &Path) -> Vec<PathBuf> {
     let is_open =
         |it: &PathBuf| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0);
     secret_files(path).into_iter().filter(is_open).collect()

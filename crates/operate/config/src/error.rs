@@ -1,6 +1,7 @@
 //! Why a setting is refused.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use beanpole_system::memory::BUDGET_FLOOR_BYTES;
@@ -59,6 +60,26 @@ pub enum ConfigError {
         budget: u64,
         /// It is the default.
         is_default: bool,
+    },
+    /// The memory for the records of finished jobs does not fit the budget.
+    #[error(
+        "invalid finished_memory \"{asked}\": expected 0, or a size from {}K to {}M with this memory budget",
+        range.start() >> 10,
+        range.end() >> 20
+    )]
+    FinishedMemory {
+        /// Its value, bytes.
+        asked: u64,
+        /// What the budget allows, bytes.
+        range: RangeInclusive<u64>,
+    },
+    /// `tls_certificate_life` is not a duration, or is too short.
+    #[error("{place}: {why}")]
+    CertificateLife {
+        /// The file or variable that it is from, or the key that would issue the certificates.
+        place: String,
+        /// What is wrong.
+        why: String,
     },
     /// A number is below its minimum.
     #[error("invalid {key} {asked}: the minimum is {floor}")]

@@ -6,8 +6,9 @@ use toml::de::{DeString, DeTable, DeValue};
 use toml::{Spanned, Table, Value};
 
 use super::error::ConfigError;
+use super::key::Key;
 use super::layer::{Layer, Source};
-use super::settings::{CLUSTER, KEYS, original_name};
+use super::settings::{CLUSTER, keys};
 use super::value::{Kind, read_value};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{NotText, decode};
@@ -41,7 +42,7 @@ fn layer_of(text: &str, path: &Path) -> Result<Layer, Fault> {
         let read = setting(table, name.get_ref(), value.get_ref());
         let (key, value) = read.map_err(|why| (line, why))?;
         layer.check_alias(key, &value).map_err(|why| (line, why))?;
-        layer.set(key, value, Source::File { path: path.to_owned(), line });
+        layer.set(key.name, value, Source::File { path: path.to_owned(), line });
         Ok::<_, Fault>(())
     };
     let mut is_cluster = false;
@@ -60,17 +61,12 @@ fn layer_of(text: &str, path: &Path) -> Result<Layer, Fault> {
 }
 
 /// Reads one setting.
-fn setting(
-    table: Option<&str>,
-    name: &str,
-    value: &DeValue<'_>,
-) -> Result<(&'static str, Value), String> {
+fn setting(table: Option<&str>, name: &str, value: &DeValue<'_>) -> Result<(Key, Value), String> {
     let full = table.map_or_else(|| name.to_owned(), |table| format!("{table}.{name}"));
-    let Some(&(key, kind, _)) =
-        KEYS.iter().find(|(key, ..)| *key == full || original_name(key) == full)
-    else {
+    let Some(key) = keys().find(|key| key.names().contains(&full.as_str())) else {
         return Err(unknown_key(table, name));
     };
+    let Key { name, kind, .. } = key;
     let (typed, is_text) = match value {
         DeValue::String(text) => (text.to_string(), true),
         DeValue::Integer(number) => {
@@ -79,9 +75,9 @@ fn setting(
         }
         DeValue::Float(number) => (number.as_str().to_owned(), false),
         DeValue::Boolean(value) => (value.to_string(), false),
-        other => return Err(format!("{key} has the wrong type: {}", other.type_str())),
+        other => return Err(format!("{name} has the wrong type: {}", other.type_str())),
     };
-    let refused = |why: String| format!("invalid {key} {typed:?}: {why}");
+    let refused = |why: String| format!("invalid {name} {typed:?}: {why}");
     if kind.is_text() && !is_text {
         return Err(refused("expected a quoted string".to_owned()));
     }
@@ -93,7 +89,7 @@ fn unknown_key(table: Option<&str>, name: &str) -> String {
     let alike = name.to_lowercase().replace('-', "_");
     let named =
         |key: &'static str| key.split_once('.').map_or((None, key), |(it, key)| (Some(it), key));
-    let there = KEYS.iter().map(|(key, ..)| named(key));
+    let there = keys().map(|key| named(key.name));
     let place = |table: Option<&str>| match table {
         Some(table) => format!("in the table [{table}]"),
         None => "at the top level".to_owned(),
@@ -147,8 +143,8 @@ pub(super) fn pasted_character(text: &str, line: usize) -> Option<String> {
 fn corrected(line: &str) -> Option<String> {
     let (name, typed) = line.split_once('=')?;
     let name = name.trim();
-    let is_named = |key: &str| original_name(key) == name || key.rsplit('.').next() == Some(name);
-    let &(_, kind, _) = KEYS.iter().find(|(key, ..)| is_named(key))?;
+    let is_named = |key: &Key| key.alias() == name || key.name.rsplit('.').next() == Some(name);
+    let kind = keys().find(is_named)?.kind;
     let typed = typed.split(" #").next().unwrap_or_default().trim();
     let typed = typed.trim_matches(['"', '\'', '“', '”', '„', '‘', '’']);
     let value = read_value(kind, typed).ok()?;

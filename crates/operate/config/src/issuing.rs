@@ -44,10 +44,8 @@ impl Issuing {
         let needs = |other| ConfigError::Needs { key: "tls_ca_key", other };
         let cluster = settings.cluster.as_ref().ok_or(needs("a [cluster] table"))?;
         let address = cluster.address.as_ref().ok_or(needs("cluster.address"))?;
-        let ca = read(settings.tls_authority.as_ref().ok_or(needs("tls_ca"))?)?;
-        let life = Duration::from_secs(
-            certificate_seconds(life).map_err(|why| invalid(ca_key, why))?.into(),
-        );
+        let ca = read(settings.tls_ca.as_ref().ok_or(needs("tls_ca"))?)?;
+        let life = Duration::from_secs(life_seconds(life, ca_key.display())?.into());
         let issuer =
             Issuer::new(ca, read(ca_key)?, life).map_err(|error| invalid(ca_key, error))?;
         let issuer = issuer.of_generation(KeyFiles::generation_in(&ca_key.with_file_name(""))?);
@@ -120,6 +118,12 @@ pub fn certificate_seconds(text: &str) -> Result<u32, String> {
     seconds.ok_or_else(|| {
         format!("invalid certificate lifetime {text:?}: expected a duration of at least 1m")
     })
+}
+
+/// Reads the setting `tls_certificate_life`. The error begins with `place`.
+pub(super) fn life_seconds(text: &str, place: impl ToString) -> Result<u32, ConfigError> {
+    certificate_seconds(text)
+        .map_err(|why| ConfigError::CertificateLife { place: place.to_string(), why })
 }
 
 fn read(path: &Path) -> Result<String, FileError> {

@@ -35,7 +35,7 @@ impl MemberKeyring {
     ) -> Result<Option<Self>, FileError> {
         let files = || {
             let cluster = settings.cluster.as_ref().filter(|it| it.old_secret_file.is_none())?;
-            let (ca, key) = (settings.tls_authority.as_deref()?, settings.tls_key.as_deref()?);
+            let (ca, key) = (settings.tls_ca.as_deref()?, settings.tls_key.as_deref()?);
             RotationFiles::at([ca, ca_key, key, cluster.secret_file.as_deref()?])
         };
         let ca = issuing.enrolment.issuer.certificate();

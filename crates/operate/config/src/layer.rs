@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::added::AddedSettings;
 use super::error::ConfigError;
-use super::settings::{CLUSTER, KEYS, Settings, original_name};
+use super::key::Key;
+use super::settings::{CLUSTER, Settings, keys};
 use super::value::read_value;
 use beanpole_planted as planted;
 
@@ -40,15 +40,14 @@ pub(super) enum Source {
 
 impl Layer {
     /// The values of the flags.
-    pub(super) fn of_flags(flags: &Settings, added: &AddedSettings) -> Self {
+    pub(super) fn of_flags(flags: &Settings) -> Self {
         let mut table = Table::try_from(flags).expect("settings are tables of plain values");
-        table.extend(Table::try_from(added).expect("settings are tables of plain values"));
         let port = flags.port_typed.as_ref().and_then(|port| port.parse::<u16>().ok());
         table.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
         let mut layer = Self::default();
-        for &(key, ..) in KEYS {
-            if let Some(value) = table.remove(original_name(key)) {
-                layer.set(key, value, Source::Flag);
+        for key in keys() {
+            if let Some(value) = table.remove(key.name) {
+                layer.set(key.name, value, Source::Flag);
             }
         }
         layer
@@ -62,9 +61,8 @@ impl Layer {
         for (name, text) in variables {
             let is_ours = |name: &&str| name.to_ascii_uppercase().starts_with(PREFIX);
             let Some(name) = name.to_str().filter(is_ours) else { continue };
-            let is_named =
-                |key: &str| variable(key) == name || variable(original_name(key)) == name;
-            let Some(&(key, kind, _)) = KEYS.iter().find(|(key, ..)| is_named(key)) else {
+            let is_named = |key: &Key| key.names().into_iter().any(|it| variable(it) == name);
+            let Some(key) = keys().find(is_named) else {
                 if !(planted::IS_POSSIBLE && name == planted::VARIABLE) {
                     unknown.push(name.to_owned());
                 }
@@ -76,9 +74,9 @@ impl Layer {
                 why: format!("{why}{}", of_kubernetes(&text)),
             };
             let value = text.to_str().ok_or_else(|| refused("it is not UTF-8"))?;
-            let value = read_value(kind, value).map_err(|why| refused(&why))?;
+            let value = read_value(key.kind, value).map_err(|why| refused(&why))?;
             layer.check_alias(key, &value).map_err(|why| refused(&why))?;
-            layer.set(key, value, Source::Variable(name.to_owned()));
+            layer.set(key.name, value, Source::Variable(name.to_owned()));
         }
         unknown.sort();
         Ok((layer, unknown))
@@ -87,19 +85,17 @@ impl Layer {
     /// The defaults, with those of the table `[cluster]` if `is_cluster`.
     pub(super) fn defaults(is_cluster: bool) -> Self {
         let mut layer = Self { is_cluster, ..Self::default() };
-        for &(key, kind, default) in KEYS {
-            let Some(default) = default.text().filter(|_| is_cluster || !is_of_cluster(key)) else {
-                continue;
-            };
-            let value = read_value(kind, &default).expect("a default is a value of its kind");
-            layer.set(key, value, Source::Default);
+        for key in keys().filter(|key| is_cluster || !is_of_cluster(key.name)) {
+            if let Some(value) = key.default_value() {
+                layer.set(key.name, value, Source::Default);
+            }
         }
         layer
     }
 
     /// Fails if this source has already given the key another value, under its other name.
-    pub(super) fn check_alias(&self, key: &str, value: &Value) -> Result<(), String> {
-        let alias = original_name(key);
+    pub(super) fn check_alias(&self, key: Key, value: &Value) -> Result<(), String> {
+        let [key, alias] = key.names();
         match self.values.get(key) {
             Some((other, _)) if alias != key && other != value => {
                 Err(format!("{key} and its alias {alias} have different values: remove one"))
@@ -148,24 +144,16 @@ impl Layer {
         if self.is_cluster {
             table.insert(CLUSTER.to_owned(), Table::new().into());
         }
-        let added = AddedSettings::keys();
-        for (key, (value, _)) in self.values.iter().filter(|(key, _)| !added.contains(key)) {
+        for (key, (value, _)) in &self.values {
             let (within, name) = match key.split_once('.') {
                 Some((outer, inner)) => {
                     (table[outer].as_table_mut().expect("is_cluster has added the table"), inner)
                 }
-                None => (&mut table, original_name(key)),
+                None => (&mut table, *key),
             };
             within.insert(name.to_owned(), value.clone());
         }
         Settings::deserialize(table).expect("each value has the kind of its key")
-    }
-
-    /// The values that [`Self::settings`] leaves out.
-    pub(super) fn added(&self) -> AddedSettings {
-        let entry = |key: &str| Some((key.to_owned(), self.values.get(key)?.0.clone()));
-        let table: Table = AddedSettings::keys().iter().copied().filter_map(entry).collect();
-        AddedSettings::deserialize(table).expect("each value has the kind of its key")
     }
 
     /// Refuses a source that has both settings about syncing.
@@ -200,15 +188,15 @@ impl Layer {
     /// The settings as a configuration file, with their sources.
     pub(super) fn describe(&self) -> String {
         let mut text = String::new();
-        for &(key, ..) in KEYS.iter().filter(|(key, ..)| self.is_cluster || !is_of_cluster(key)) {
+        let shown = keys().filter(|key| self.is_cluster || !is_of_cluster(key.name));
+        for [key, alias] in shown.map(Key::names) {
             if key == "cluster.listen" {
                 text.push_str("\n[cluster]\n");
             }
-            let original = original_name(key);
-            if original != key {
+            if alias != key {
                 let _ = writeln!(text, "# {key} is shown under its alias:");
             }
-            let name = original.rsplit('.').next().unwrap_or(original);
+            let name = alias.rsplit('.').next().unwrap_or(alias);
             let line = match self.values.get(key) {
                 Some((value, source)) => format!("{:<40}# {source}", format!("{name} = {value}")),
                 None => format!("# {name} is not set"),
@@ -263,17 +251,16 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_a_key_of_its_kind_and_every_key_is_a_setting() {
+    fn every_key_has_the_kind_of_its_field() {
         let mut all = Layer::defaults(true);
-        for &(key, kind, _) in KEYS.iter().filter(|(_, _, default)| default.text().is_none()) {
+        for Key { name, kind, .. } in keys().filter(|key| key.preset.is_none()) {
             let is_number = matches!(kind, Kind::Size | Kind::Number { .. } | Kind::Millis);
             let sample = if is_number { "1" } else { "x" };
-            all.set(key, read_value(kind, sample).expect("it is one"), Source::Default);
+            all.set(name, read_value(kind, sample).expect("it is one"), Source::Default);
         }
-        // `settings` and `added` panic if a value has the wrong type, or no field.
+        // `settings` panics if a value has the wrong type.
         let settings =
             format!("{:?}", Settings { port_typed: Some(String::new()), ..all.settings() });
-        assert!(!settings.contains("None"), "a field has no key: {settings}");
-        assert!(all.added().tls_ca_key.is_some());
+        assert!(!settings.contains("None"), "a field has no kind: {settings}");
     }
 }

@@ -1,20 +1,19 @@
 //! Reads the settings from flags, variables and the configuration file, and checks them. Bad values are
 //! refused with both numbers, never corrected in silence.
 //!
-//! `settings` lists every key with its kind and default, and a new setting goes into `added`. `layer` merges the
+//! `settings` declares every setting, with the macro in `key`. `layer` merges the
 //! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
 //! and `word` read and write single values. `member_flags` has the flags for a new member's file, and
 //! `declaration` reads the file of `beanpole member`. `checked` refuses invalid settings, `new_member` does so before a
 //! member has its files, and `warnings` finds doubtful ones.
 
-mod added;
 mod checked;
 mod cluster;
-mod compat;
 mod declaration;
 mod error;
 mod file;
 mod issuing;
+mod key;
 mod keyring;
 mod layer;
 mod member_flags;
@@ -23,6 +22,8 @@ mod number;
 mod path;
 mod review;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod value;
 mod warnings;
@@ -30,17 +31,12 @@ mod word;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-pub use added::{AddedSettings, StatsFormat};
-pub use beanpole_server::address::{port_of, read_dialled, read_listened};
+pub use beanpole_server::address::{read_dialled, read_listened};
 pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
-pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 pub use checked::Config;
-use checked::{HAS_DEFAULT, address, check_port, metrics_address};
-#[doc(hidden)]
-pub use compat::Extras;
-pub use declaration::{open_secret_files, read_declaration};
+use checked::{address, check_port, metrics_address};
+pub use declaration::read_declaration;
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
 pub use keyring::MemberKeyring;
@@ -50,10 +46,11 @@ pub use new_member::{check_declared_member, check_new_member};
 pub use number::{NumberError, read_size};
 pub use path::{PathError, path_parser, read_path};
 pub use review::{Review, review_declaration};
-pub use settings::{ClusterSettings, LogFormat, Settings};
+pub use settings::{ClusterSettings, LogFormat, Settings, StatsFormat};
 pub use tls::tls_of_agent;
 pub use word::shell_word;
 
+use beanpole_server::Address;
 use beanpole_system::memory::Machine;
 
 /// The checked settings of all sources.
@@ -79,20 +76,6 @@ impl Loaded {
         flags: &Settings,
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, ConfigError> {
-        Ok(Self::read_with(file, flags, &AddedSettings::default(), variables)?.0)
-    }
-
-    /// Like [`Self::read`], and also merges the flags in `added` with the other sources, and returns the result.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::read`].
-    pub fn read_with(
-        file: Option<&Path>,
-        flags: &Settings,
-        added: &AddedSettings,
-        variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<(Self, AddedSettings), ConfigError> {
         let of_file = file.map(file::read).transpose()?.unwrap_or_default();
         let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
         if let Some(path) = file {
@@ -100,7 +83,7 @@ impl Loaded {
         }
         of_variables.check_syncing(&"the environment")?;
         let overridden = warnings::of_data_dir(flags, &of_variables, &of_file);
-        let said = Layer::of_flags(flags, added).over(of_variables).over(of_file);
+        let said = Layer::of_flags(flags).over(of_variables).over(of_file);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
 
@@ -111,51 +94,21 @@ impl Loaded {
         }
         check_port(flags, &settings)?;
         let machine = Machine::read();
-        let mut added = in_force.added();
-        let config =
-            Config::check(&settings, &added, &machine).map_err(|error| in_force.locate(error))?;
+        let mut config =
+            Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
+        config.open_ca_key(&settings)?;
         let mut warnings = warnings::of_settings(&unknown_variables, &in_force, &config);
         warnings.extend(warnings::of_sizes(&settings, &config, &machine));
         warnings.extend(overridden);
-        in_force.correct("job_size_max", i64::from(config.job_size_max));
-        if let Some(key) = &added.tls_ca_key {
-            let life = added.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
-            let names = issuing::extra_hosts(added.tls_names.as_deref())?;
-            added.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?.also_for(names)));
-        } else if added.tls_names.is_some() {
-            return Err(ConfigError::Needs { key: "tls_names", other: "tls_ca_key" });
-        }
-        added.keyring = match (&added.tls_ca_key, &added.issuing, &config.tls, &config.cluster) {
-            (Some(key), Some(issuing), Some(tls), Some(cluster)) => {
-                MemberKeyring::open(&settings, key, issuing, (&tls.tls, &cluster.secret))?
-                    .map(Arc::new)
-            }
-            _ => None,
-        };
-        warnings.extend(warnings::of_ca_key(&added));
-        Ok((Self { config, warnings, description: in_force.describe() }, added))
+        warnings.extend(warnings::of_ca_key(&settings, &config));
+        in_force.correct("job_size_max", i64::from(config.server.job_size_max));
+        Ok(Self { config, warnings, description: in_force.describe() })
     }
-}
-
-/// Like [`Loaded::read_with`], for the [`Extras`] of 0.3.0.
-///
-/// # Errors
-///
-/// As [`Loaded::read`].
-#[doc(hidden)]
-pub fn load(
-    file: Option<&Path>,
-    flags: &Settings,
-    extras: &Extras,
-    variables: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<(Loaded, Extras), ConfigError> {
-    let (loaded, added) = Loaded::read_with(file, flags, &extras.to_added(), variables)?;
-    Ok((loaded, Extras::of_added(added)))
 }
 
 /// The names of all variables of the environment that are settings.
 pub fn setting_variables() -> impl Iterator<Item = String> {
-    let names = settings::KEYS.iter().flat_map(|&(key, ..)| [key, settings::original_name(key)]);
+    let names = settings::keys().flat_map(key::Key::names);
     let mut variables: Vec<_> = names.map(layer::variable).collect();
     variables.dedup();
     variables.into_iter()
@@ -223,6 +176,6 @@ pub fn metrics_of_server(
     let own = layer::variable("metrics");
     let (of_variables, _) = Layer::of_variables(variables.filter(|(name, _)| *name == *own))?;
     let flags = Settings { metrics: flag, ..Settings::default() };
-    let said = Layer::of_flags(&flags, &AddedSettings::default()).over(of_variables).over(of_file);
+    let said = Layer::of_flags(&flags).over(of_variables).over(of_file);
     metrics_address(&said.settings()).map_err(|error| said.locate(error))
 }

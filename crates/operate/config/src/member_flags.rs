@@ -9,21 +9,15 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use toml::Value;
 
-use super::added::AddedSettings;
 use super::error::ConfigError;
+use super::key::Key;
 use super::layer::{Layer, Source, variable};
-use super::settings::{KEYS, Settings};
+use super::settings::{Settings, keys};
 use super::value::{Kind, read_value};
 
 /// The command has options of its own with these names.
-const SHADOWED: [&str; 6] = [
-    "data_dir",
-    "port_typed",
-    "tls_certificate",
-    "tls_key",
-    "tls_authority",
-    "tls_certificate_life",
-];
+const SHADOWED: [&str; 6] =
+    ["data_dir", "port_typed", "tls_certificate", "tls_key", "tls_ca", "tls_certificate_life"];
 
 const GENERATED: &str =
     "the command sets up listeners, TLS and tokens itself; edit the configuration file afterwards";
@@ -33,7 +27,7 @@ const LATER: &str = "add it to the configuration file once the member is running
 /// The settings that cannot be given, each with the reason.
 const REFUSED: [(&str, &str); 11] = [
     ("listen", GENERATED),
-    ("tls_revoked", GENERATED),
+    ("tls_crl", GENERATED),
     ("tls_listen", GENERATED),
     ("tls_verify_clients", GENERATED),
     ("tls_only", GENERATED),
@@ -55,13 +49,12 @@ impl MemberFlags {
     #[must_use]
     pub fn agreeing_with(mut self, settings: &BTreeMap<String, String>, file: &Path) -> Self {
         let in_file = super::file::read(file).unwrap_or_default();
-        for &(key, kind, default) in KEYS.iter().filter(|(key, ..)| refusal(key).is_none()) {
-            let Some(Ok(value)) = settings.get(key).map(|it| read_value(kind, it)) else {
+        for key in keys().filter(|key| refusal(key.name).is_none()) {
+            let Some(Ok(value)) = settings.get(key.name).map(|it| read_value(key.kind, it)) else {
                 continue;
             };
-            let default = default.text().and_then(|it| read_value(kind, &it).ok());
-            if in_file.get(key).or(default.as_ref()) != Some(&value) {
-                self.0.entry(key).or_insert(value);
+            if in_file.get(key.name).or(key.default_value().as_ref()) != Some(&value) {
+                self.0.entry(key.name).or_insert(value);
             }
         }
         self
@@ -98,20 +91,20 @@ impl MemberFlags {
         let in_file = super::file::read(file).unwrap_or_default();
         let is_tuned = |key: &str| key.ends_with("_ms") || is_accepted(key) && key != "metrics";
         let keys =
-            KEYS.iter().map(|it| it.0).filter(|key| in_file.get(key).is_some() && is_tuned(key));
+            keys().map(|it| it.name).filter(|key| in_file.get(key).is_some() && is_tuned(key));
         keys.filter(|key| !self.0.contains_key(key) && !has_variable(&variable(key))).collect()
     }
 
     /// These values over those of `file` that the command keeps.
     pub(super) fn over(&self, file: &Layer) -> Layer {
         let mut layer = file.only(is_accepted);
-        for &(key, kind, _) in KEYS {
-            let value = match self.0.get(key) {
+        for Key { name, kind, .. } in keys() {
+            let value = match self.0.get(name) {
                 Some(Value::String(typed)) => read_value(kind, typed).ok(),
                 other => other.cloned(),
             };
             if let Some(value) = value {
-                layer.set(key, value, Source::Flag);
+                layer.set(name, value, Source::Flag);
             }
         }
         layer
@@ -128,7 +121,7 @@ fn is_accepted(key: &str) -> bool {
 
 /// Taken from the server's command line, so that a new setting needs no second declaration.
 fn server_flags() -> Vec<Arg> {
-    let server = AddedSettings::augment_args(Settings::augment_args(Command::new("server")));
+    let server = Settings::augment_args(Command::new("server"));
     server.get_arguments().filter(|it| !SHADOWED.contains(&it.get_id().as_str())).cloned().collect()
 }
 
@@ -164,8 +157,8 @@ impl FromArgMatches for MemberFlags {
             if let Some(why) = refusal(id) {
                 return Err(refused(why));
             }
-            let &(key, kind, _) = KEYS.iter().find(|it| it.0 == id).expect("a flag has a key");
-            values.insert(key, typed_value(matches, key, kind).map_err(|why| refused(&why))?);
+            let Key { name, kind, .. } = keys().find(|it| it.name == id).expect("a flag has a key");
+            values.insert(name, typed_value(matches, name, kind).map_err(|why| refused(&why))?);
         }
         Ok(Self(values))
     }
@@ -204,10 +197,9 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_of_the_server_is_a_key_or_is_refused() {
+    fn every_flag_of_the_server_is_a_key() {
         for flag in server_flags() {
-            let id = flag.get_id().as_str();
-            assert!(refusal(id).is_some() || KEYS.iter().any(|it| it.0 == id), "{id}");
+            assert!(keys().any(|key| flag.get_id() == key.name), "{}", flag.get_id());
         }
     }
 

@@ -17,7 +17,6 @@ const PLACEHOLDERS: [(&str, &str); 5] =
 
 /// What is wrong with a declaration that can be read. None of it keeps a member from starting.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Review {
     /// These make `--check-config` fail.
     pub mistakes: Vec<String>,

@@ -2,23 +2,32 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Parser;
+
 use super::*;
-use crate::cli::Arguments;
-use beanpole_config::JOB_SIZE_MAX_LIMIT;
 use beanpole_raft::{SyncPolicy, Timing};
 
+#[derive(Parser)]
+struct Arguments {
+    #[arg(long)]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    settings: Settings,
+}
+
 fn load_with(line: &str, variables: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
-    let arguments = Arguments::read(line.split(' ').map(OsString::from)).expect("a good line");
+    let arguments = Arguments::try_parse_from(line.split(' ')).expect("a good line");
     let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
     Loaded::read(arguments.config.as_deref(), &arguments.settings, variables)
 }
 
-fn check(line: &str) -> Result<Config, ConfigError> {
-    load_with(line, &[]).map(|loaded| loaded.config)
+fn check(line: &str) -> Result<beanpole_server::Settings, ConfigError> {
+    load_with(line, &[]).map(|loaded| loaded.config.server)
 }
 
 /// A configuration file beside the secret `secret` and the empty directory `data`.
@@ -80,12 +89,20 @@ fn a_job_size_that_is_too_large_is_lowered_with_a_warning() {
     for asked in ["536870912", "1G", "18446744073709551615"] {
         let loaded =
             load_with(&format!("beanpole --memory 4G -z {asked}"), &[]).expect("it starts");
-        assert_eq!(u64::from(loaded.config.job_size_max), JOB_SIZE_MAX_LIMIT);
+        assert_eq!(u64::from(loaded.config.server.job_size_max), JOB_SIZE_MAX_LIMIT);
         assert!(loaded.description.contains("job_size_max = 67108864 "), "{}", loaded.description);
         let warned =
             loaded.warnings.iter().any(|line| line.contains("lowered to 67108864 bytes from"));
         assert!(warned, "{:?}", loaded.warnings);
     }
+}
+
+#[test]
+fn a_path_that_is_not_utf8_does_not_panic() {
+    let path = OsString::from_vec(b"\xff".to_vec());
+    let flags = Settings { tls_ca_key: Some(path.into()), ..Settings::default() };
+    let error = Loaded::read(None, &flags, std::iter::empty()).unwrap_err();
+    assert!(matches!(error, ConfigError::Needs { key: "tls_ca_key", .. }), "{error}");
 }
 
 #[test]
@@ -100,14 +117,14 @@ fn a_port_is_a_number_of_16_bits() {
 #[test]
 fn a_small_segment_is_raised_to_the_floor_and_shown_as_typed() {
     let config = check("beanpole -s 4096").expect("good settings");
-    assert_eq!((config.segment_size_max, config.segment_size_typed), (1 << 20, 4096));
+    assert_eq!((config.segment_size_max, config.segment_size_reported), (1 << 20, Some(4096)));
 }
 
 #[test]
 fn a_budget_below_the_floor_is_refused_with_what_is_needed() {
     let error = check("beanpole --memory 95M").expect_err("too little").to_string();
     assert_eq!(error, "memory budget of 99614720 bytes is too small: the minimum is 100663296");
-    assert_eq!(check("beanpole --memory 96M").expect("the floor itself").memory, 96 << 20);
+    assert_eq!(check("beanpole --memory 96M").expect("the floor itself").memory, Some(96 << 20));
 }
 
 #[test]
@@ -121,7 +138,7 @@ fn room_and_log_below_their_floors_are_refused_with_both_numbers() {
         assert_eq!(error, refused);
     }
     let config = check("beanpole --checkpoint-log-min 1M").expect("the floor itself");
-    assert_eq!(config.checkpoint_log_min, 1 << 20);
+    assert_eq!(config.checkpoints.log_bytes_min, 1 << 20);
 }
 
 #[test]
@@ -137,10 +154,10 @@ fn a_flag_goes_before_a_variable_before_the_file_before_the_default() {
     let file = Scratch::new("job_size_max = 3\nport = 3\nsegment_size_max = 3\n");
     let variables = [("BEANPOLE_PORT", "2"), ("BEANPOLE_JOB_SIZE_MAX", "2")];
     let loaded = file.load(" -z 1", &variables).expect("good settings");
-    let config = loaded.config;
+    let Config { server: config, verbosity, .. } = loaded.config;
     assert_eq!(config.job_size_max, 1);
     assert_eq!(config.listen, Address::Tcp { host: "0.0.0.0".into(), port: 2 });
-    assert_eq!((config.segment_size_typed, config.verbosity), (3, 0));
+    assert_eq!((config.segment_size_reported, verbosity), (Some(3), 0));
 
     let line = |key: &str| {
         let found = loaded.description.lines().find(|line| line.starts_with(key));
@@ -157,10 +174,10 @@ fn a_flag_goes_before_a_variable_before_the_file_before_the_default() {
 #[test]
 fn the_source_with_priority_decides_alone_about_syncing() {
     let file = Scratch::new("data_dir = 'DIR/data'\nnever_sync = true\n");
-    let config = file.load(" -f 0", &[]).expect("good settings").config;
+    let config = file.load(" -f 0", &[]).expect("good settings").config.server;
     assert_eq!(config.sync, SyncPolicy::Always);
     let variables = [("BEANPOLE_SYNC_EVERY", "7")];
-    let config = file.load("", &variables).expect("good settings").config;
+    let config = file.load("", &variables).expect("good settings").config.server;
     assert_eq!(config.sync, SyncPolicy::Every(Duration::from_millis(7)));
 
     let both = Scratch::new("never_sync = true\nsync_every = 5\n");
@@ -231,9 +248,10 @@ fn variables_mean_the_same_with_the_quotes_and_line_ends_of_their_file() {
         ("BEANPOLE_LISTEN", "'::1'"),
         ("BEANPOLE_VERBOSE", " 1 "),
     ];
-    let config = load_with("beanpole", &variables).expect("good settings").config;
+    let Config { server: config, verbosity, .. } =
+        load_with("beanpole", &variables).expect("good settings").config;
     assert_eq!(config.listen, Address::Tcp { host: "::1".into(), port: 7 });
-    assert_eq!((config.memory, config.verbosity), (256 << 20, 1));
+    assert_eq!((config.memory, verbosity), (Some(256 << 20), 1));
     for (name, value, words) in [
         ("BEANPOLE_DATA_DIR", "", "the path is empty"),
         ("BEANPOLE_DATA_DIR", "\"/srv/q\"", ": /srv/q was probably meant"),
@@ -281,7 +299,7 @@ fn unknown_variables_cause_a_warning_and_bad_ones_are_refused() {
 fn missing_settings_of_a_member_are_named() {
     let file = Scratch::cluster("address = 'one.example:11400'\nlease_ms = 3000\n");
     let variables = [("BEANPOLE_CLUSTER_CLIENT_ADDRESS", "one.example:11300")];
-    let config = file.load("", &variables).expect("good settings").config;
+    let config = file.load("", &variables).expect("good settings").config.server;
     let cluster = config.cluster.expect("there is a table");
     assert_eq!(cluster.listen, "127.0.0.1:0");
     assert_eq!(cluster.address.as_deref(), Some("one.example:11400"));
@@ -346,7 +364,7 @@ fn a_secret_is_long_and_for_the_server_alone() {
     file.write_secret("0123456789abcdef", 0o604);
     assert!(file.refusal("").contains("mode 604"), "{}", file.refusal(""));
     file.write_secret("0123456789abcdef", 0o640);
-    let is_of_root = rustix::process::getuid().is_root();
+    let is_of_root = file.path().metadata().unwrap().uid() == 0;
     assert_eq!(file.load("", &[]).is_ok(), is_of_root, "the group may read a file of root");
     fs::remove_file(file.path().join("secret")).unwrap();
     assert!(file.refusal("").contains("cannot be read"), "{}", file.refusal(""));

@@ -11,7 +11,7 @@ use beanpole_tls::{Clients, Files, Role, Tls};
 
 /// Checks the settings, and reads the files. `None` if there is no certificate.
 pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
-    let Settings { tls_certificate, tls_key, tls_authority, tls_revoked, .. } = settings;
+    let Settings { tls_certificate, tls_key, tls_ca, tls_crl, .. } = settings;
     let own = match (tls_certificate, tls_key) {
         (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
         (Some(_), None) => return Err(needs("tls_certificate", "tls_key")),
@@ -19,10 +19,10 @@ pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigErro
     };
     let needs_authority = [
         ("tls_verify_clients", settings.tls_verify_clients),
-        ("tls_crl", tls_revoked.is_some()),
+        ("tls_crl", tls_crl.is_some()),
         ("tls_only in a cluster", settings.tls_only && settings.cluster.is_some()),
     ];
-    if tls_authority.is_none()
+    if tls_ca.is_none()
         && let Some((key, _)) = needs_authority.into_iter().find(|(_, is_set)| *is_set)
     {
         return Err(needs(key, "tls_ca"));
@@ -33,8 +33,7 @@ pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigErro
         address: settings.tls_listen.clone().unwrap_or_default(),
         why,
     })?;
-    let files =
-        Files { own: Some(own), authority: tls_authority.clone(), revoked: tls_revoked.clone() };
+    let files = Files { own: Some(own), authority: tls_ca.clone(), revoked: tls_crl.clone() };
     Ok(Some(TlsConfig {
         tls: Arc::new(Tls::open_as(files, role(settings))?),
         listen,
@@ -57,7 +56,7 @@ pub fn tls_of_agent(tls: &Arc<Tls>) -> Option<TlsConfig> {
 
 /// Links between members use TLS only if there is a CA.
 fn role(settings: &Settings) -> Role {
-    let (Some(cluster), Some(_)) = (&settings.cluster, &settings.tls_authority) else {
+    let (Some(cluster), Some(_)) = (&settings.cluster, &settings.tls_ca) else {
         return Role::Server;
     };
     // A member that listens on a name advertises the IP address that it binds, which is not known yet.
@@ -69,8 +68,8 @@ fn role(settings: &Settings) -> Role {
 fn refuse_others(settings: &Settings) -> Result<(), ConfigError> {
     let others = [
         ("tls_key", settings.tls_key.is_some()),
-        ("tls_ca", settings.tls_authority.is_some()),
-        ("tls_crl", settings.tls_revoked.is_some()),
+        ("tls_ca", settings.tls_ca.is_some()),
+        ("tls_crl", settings.tls_crl.is_some()),
         ("tls_listen", settings.tls_listen.is_some()),
         ("tls_verify_clients", settings.tls_verify_clients),
         ("tls_only", settings.tls_only),

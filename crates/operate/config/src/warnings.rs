@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use super::added::AddedSettings;
 use super::checked::{Config, HAS_DEFAULT};
 use super::cluster;
 use super::layer::Layer;
@@ -34,10 +33,10 @@ pub(super) fn of_settings(
                     endings, non-ASCII characters): copy the file to the other members unchanged";
         warnings.push(text.to_owned());
     }
-    warnings.extend(config.tls.iter().flat_map(|config| config.tls.warnings()));
+    warnings.extend(config.server.tls.iter().flat_map(|config| config.tls.warnings()));
     if config.console
         && config.console_password.is_some()
-        && config.tls.is_none()
+        && config.server.tls.is_none()
         && let Some(address) = config.metrics.as_ref().filter(|it| !is_loopback(it))
     {
         warnings.push(format!(
@@ -45,7 +44,7 @@ pub(super) fn of_settings(
              on 127.0.0.1 behind a reverse proxy with HTTPS"
         ));
     }
-    if config.data_dir.is_none() && config.sync != SyncPolicy::Always {
+    if config.server.data_dir.is_none() && config.server.sync != SyncPolicy::Always {
         warnings.push("-f and -F have no effect without -b".to_owned());
     }
     warnings
@@ -54,7 +53,7 @@ pub(super) fn of_settings(
 /// Warnings about sizes that are too large.
 pub(super) fn of_sizes(settings: &Settings, config: &Config, machine: &Machine) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (asked, most) = (settings.job_size_max.expect(HAS_DEFAULT), config.job_size_max);
+    let (asked, most) = (settings.job_size_max.expect(HAS_DEFAULT), config.server.job_size_max);
     if asked > most.into() {
         warnings.push(format!(
             "job_size_max (-z) is lowered to {most} bytes from {asked}: it cannot exceed \
@@ -67,11 +66,12 @@ pub(super) fn of_sizes(settings: &Settings, config: &Config, machine: &Machine) 
         );
     }
     let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
-    if config.memory > there {
+    let memory = config.server.memory_budget();
+    if memory > there {
         warnings.push(format!(
             "memory is {} MiB, but this machine, its cgroup or a ulimit allows only {} MiB: the kernel may kill the \
              server before it reaches its budget",
-            config.memory >> 20,
+            memory >> 20,
             there >> 20
         ));
     }
@@ -91,8 +91,8 @@ pub(super) fn of_data_dir(flags: &Settings, variables: &Layer, file: &Layer) -> 
 }
 
 /// No error, because a start has to complete a rotation that was interrupted between the two files.
-pub(super) fn of_ca_key(added: &AddedSettings) -> Option<String> {
-    let (path, issuing) = added.tls_ca_key.as_ref().zip(added.issuing.as_ref())?;
+pub(super) fn of_ca_key(settings: &Settings, config: &Config) -> Option<String> {
+    let (path, issuing) = settings.tls_ca_key.as_ref().zip(config.issuing.as_ref())?;
     (!issuing.enrolment.issuer.has_matching_key()).then(|| {
         format!(
             "{} is not the key of the CA in tls_ca, so this member's new certificates are invalid, and the recovery key does \
