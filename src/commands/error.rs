@@ -22,6 +22,16 @@ pub enum UsageError {
         /// What was given.
         value: String,
     },
+    /// The parser of a flag refuses its value.
+    #[error("invalid value for {flag}: {value}: {why}")]
+    Refused {
+        /// The flag.
+        flag: String,
+        /// What was given.
+        value: String,
+        /// What is wrong.
+        why: String,
+    },
     /// A number or size cannot be read.
     #[error("invalid size: {0}")]
     InvalidSize(String),

@@ -495,8 +495,7 @@ impl Arguments {
         let tls = self.tls_files().map(Tls::open).transpose()?.map(Arc::new);
         let tls = profile.as_ref().map(|it| Arc::clone(&it.tls)).or(tls);
         tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
-        reload::start(tls.as_ref(), None, &beanpole_config::AddedSettings::default())
-            .map_err(cannot_handle_signals)?;
+        reload::start(tls.as_ref(), None).map_err(cannot_handle_signals)?;
         let mut security = Security::default();
         if let Some(tls) = &tls {
             security = security.tls(Arc::clone(tls));

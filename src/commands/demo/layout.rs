@@ -245,7 +245,7 @@ mod tests {
             let arguments = Arguments::read(line.into_iter()).unwrap();
             let nothing = std::iter::empty::<(OsString, OsString)>();
             let loaded = Loaded::read(arguments.config.as_deref(), &arguments.settings, nothing);
-            let config = loaded.unwrap().config;
+            let config = loaded.unwrap().config.server;
             assert_eq!(config.data_dir, Some(place.data));
             let cluster = config.cluster.unwrap();
             assert_eq!(cluster.listen, format!("127.0.0.1:{}", place.member_port));

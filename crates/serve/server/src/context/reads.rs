@@ -182,7 +182,7 @@ impl Yaml {
     }
 
     fn name(&mut self, key: &str, value: impl Display, facts: &MemberFacts) -> &mut Self {
-        match facts.quotes_names {
+        match facts.settings.quotes_names {
             false => self.line(key, value),
             true => self.quoted(key, value),
         }
@@ -236,7 +236,7 @@ fn job_and_command_lines(yaml: &mut Yaml, state: &Counters, local: &LocalCounter
 fn connection_lines(yaml: &mut Yaml, state: &Counters, context: &ReadContext<'_>) {
     let unopened = context.local.unopened.load(Ordering::Relaxed);
     let never_opened = context.local.never_opened.load(Ordering::Relaxed);
-    yaml.line("max-job-size", context.facts.job_size_max)
+    yaml.line("max-job-size", context.facts.settings.job_size_max)
         .line("current-tubes", state.current_tubes)
         .line("current-connections", state.current_connections + unopened)
         .line("current-producers", state.current_producers + context.local.refused_producers())
@@ -258,7 +258,7 @@ fn member_lines(yaml: &mut Yaml, context: &ReadContext<'_>) {
         .line("binlog-current-index", log.current_segment)
         .line("binlog-records-migrated", 0)
         .line("binlog-records-written", log.records_written)
-        .line("binlog-max-size", facts.segment_size_typed)
+        .line("binlog-max-size", facts.settings.binlog_size_max())
         .line("draining", context.draining)
         .line("id", &facts.id)
         .name("hostname", &facts.host.name, facts)

@@ -117,7 +117,7 @@ impl ServerContext {
             slices: Slices::new(),
             hashing: Arc::new(Semaphore::new(1)),
             authenticator: names.map(Authenticator::new),
-            clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
+            clients: Clients::new(Arc::clone(&memory), u64::from(facts.settings.job_size_max)),
             memory,
             facts,
             outbox: opened.outbox(),
@@ -149,7 +149,7 @@ impl ServerContext {
 
     /// The largest body of a put, bytes.
     pub(crate) fn job_size_max(&self) -> u32 {
-        self.facts.job_size_max
+        self.facts.settings.job_size_max
     }
 
     /// Whether new connections are closed at once, because this member could not answer them. Clients then fail over or
