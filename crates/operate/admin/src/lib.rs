@@ -23,13 +23,13 @@ pub mod inheritance;
 mod job_arguments;
 mod job_class;
 pub mod membership;
+mod newest_generation;
 pub mod php;
 pub mod plain;
 mod race;
 mod remote;
 mod rule_warnings;
 mod socket;
-mod survey;
 pub mod table;
 pub mod text;
 
@@ -39,6 +39,7 @@ pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
 pub use job_class::{PARSED_BODY_BYTES_MAX, escaped_class, job_class, unescaped_class};
+pub use newest_generation::{survey, survey_briefly};
 pub use race::{HEAD_START, Race, gather};
 pub use remote::{
     CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, STANDING_REQUEST, fetch_ca,
@@ -46,4 +47,3 @@ pub use remote::{
 };
 pub use rule_warnings::rule_warnings;
 pub use socket::AdminSocket;
-pub use survey::{survey, survey_briefly};
