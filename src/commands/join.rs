@@ -57,9 +57,13 @@ impl Arguments {
         let token = JoinToken::read(&self.token, Role::Member)?;
         let (host, address) =
             self.member.place(self.config, self.data_dir, self.replace.is_some())?;
-        let (layout, mut choices) = (host.layout(), Choices::default());
-        (choices.replaced, choices.is_fresh, choices.is_forced) =
-            (self.replace, self.fresh, self.force);
+        let layout = host.layout();
+        let choices = Choices {
+            replaced: self.replace,
+            is_fresh: self.fresh,
+            is_forced: self.force,
+            ..Choices::default()
+        };
         // It is only a warning, because the address may belong to a NAT gateway.
         if !layout.has_data() && !address.is_local() {
             say_now(&format!(
@@ -68,7 +72,7 @@ impl Arguments {
                 address.member()
             ));
         }
-        let Applied { must_start, has_left, previous, settings, .. } =
+        let Applied { must_start, has_left, previous, settings } =
             block_on(host.join((&address, &token), &choices, self.member.check(layout)?))?;
         configure(&host, &self.member.flags.agreeing_with(&settings, &layout.config), must_start)?;
         if has_left {

@@ -4,7 +4,5 @@
 mod client_tests;
 mod command_tests;
 mod json_tests;
-#[cfg(test)]
-mod procedure_tests;
 mod setting_tests;
 mod surface;

@@ -15,7 +15,6 @@ pub const HEAD_START: Duration = Duration::from_millis(150);
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 
 /// Attempts that start in order: each when the one before has ended, or has had its head start.
-#[non_exhaustive]
 pub struct Race<F> {
     waiting: std::vec::IntoIter<F>,
     running: FuturesUnordered<F>,

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use super::configuration::{self, DECLARED_CONFIG, MemberAddress, SECRET};
 use super::declared_client::credentials;
-use super::directory_lock::DirectoryLock;
 use super::error::{SetupError, cannot};
-use super::files::{Directory, create_private_dir, replace_private};
-use super::host::{FATE, HostLock, Mark, check_declared, compat, fate_line, fate_of};
+use super::files::{create_private_dir, replace_private};
+use super::host::{FATE, HostLock, Mark, check_declared, fate_line, fate_of};
 use super::layout::Layout;
 use beanpole_admin::Remote;
 use beanpole_declared::{
@@ -32,7 +31,6 @@ const ASK_LIMIT: Duration = Duration::from_secs(5);
 
 /// A member of a declared cluster.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DeclaredMember {
     /// Its files.
     pub layout: Layout,
@@ -68,7 +66,7 @@ impl DeclaredMember {
     }
 
     /// Whether `beanpole member` has run in this data directory.
-    pub fn has_run_in(dir: &Path) -> bool {
+    fn has_run_in(dir: &Path) -> bool {
         dir.join(DECLARED_CONFIG).exists()
     }
 
@@ -224,62 +222,6 @@ impl DeclaredMember {
     }
 }
 
-/// The procedures of 0.4.0, whose callers have no [`HostLock`]. The program uses none of them.
-impl DeclaredMember {
-    /// Like [`Self::at`] and [`Self::check`], and completes an interrupted exchange.
-    pub fn open(data_dir: Option<PathBuf>, address: MemberAddress) -> Result<Self, SetupError> {
-        let member = Self::at(data_dir, address)?;
-        if HostLock::is_interrupted(&member.layout.data_dir) {
-            HostLock::take(&member.layout)?;
-        }
-        member.check(true).map(|()| member)
-    }
-
-    /// Refuses a second start.
-    pub fn require_no_server(&self) -> Result<(), SetupError> {
-        HostLock::require_no_server(&self.layout)
-    }
-
-    /// Creates the data directory, and keeps other commands out of it until the result is dropped.
-    pub fn claim_directory(&self) -> Result<DirectoryLock, SetupError> {
-        create_private_dir(&self.layout.data_dir)
-            .and_then(|()| DirectoryLock::take(&self.layout.data_dir))
-    }
-
-    /// See [`Self::receive_keys`].
-    pub async fn take_keys(
-        &self,
-        origin: Origin,
-        secret: &DeclaredSecret,
-    ) -> Result<(), SetupError> {
-        self.receive_keys(&HostLock::held_by_caller(&self.layout), origin, secret).await
-    }
-
-    /// See [`Self::write_files`].
-    pub fn prepare(
-        &self,
-        certificate_seconds: u32,
-        settings: &BTreeMap<&str, toml::Value>,
-    ) -> Result<(), SetupError> {
-        self.write_files(&HostLock::held_by_caller(&self.layout), certificate_seconds, settings)
-    }
-
-    /// See [`Self::check`].
-    pub fn require_same_address(&self) -> Result<(), SetupError> {
-        self.check(false).map_err(|error| SetupError::Refused(error.to_string()))
-    }
-
-    /// Undoes [`Self::record`].
-    pub fn forget_fate(&self) -> Result<(), SetupError> {
-        Directory(self.layout.data_dir.clone()).remove(FATE)
-    }
-
-    /// Empties the data directory. Returns where its contents are, if they `are_kept`.
-    pub fn start_over(&self, are_kept: bool) -> Result<Option<PathBuf>, SetupError> {
-        compat::start_over(&self.layout, are_kept)
-    }
-}
-
 /// A key rotation does not change the clients' secrets, so a discarded disk must not reveal them. The members' secret
 /// is not on it.
 fn clients_key(secret: &DeclaredSecret) -> SealingKey {
@@ -295,7 +237,7 @@ mod tests {
     fn member() -> (tempfile::TempDir, DeclaredMember) {
         let dir = tempfile::tempdir().unwrap();
         let address = MemberAddress::of_peer("localhost", 11390).unwrap();
-        let member = DeclaredMember::open(Some(dir.path().to_owned()), address).unwrap();
+        let member = DeclaredMember::at(Some(dir.path().to_owned()), address).unwrap();
         fs::write(dir.path().join("identity"), "").unwrap();
         (dir, member)
     }

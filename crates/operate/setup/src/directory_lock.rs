@@ -12,8 +12,7 @@ use beanpole_system::disk::{Disk, RealDisk};
 
 /// Excludes other setup commands, empty peers and restores until it is dropped.
 #[derive(Debug)]
-#[non_exhaustive]
-pub struct DirectoryLock {
+pub(crate) struct DirectoryLock {
     locked: OwnedFd,
     created: Vec<PathBuf>,
 }
@@ -24,7 +23,7 @@ impl DirectoryLock {
     /// # Errors
     ///
     /// It is locked, or cannot be created.
-    pub fn take(dir: &Path) -> Result<Self, SetupError> {
+    pub(crate) fn take(dir: &Path) -> Result<Self, SetupError> {
         let created = dir.ancestors().take_while(|it| !it.exists()).map(Path::to_owned).collect();
         RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
         match lock_dir(dir, FlockOperation::NonBlockingLockExclusive) {

@@ -33,20 +33,13 @@ mod trust;
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
-pub use directory_lock::DirectoryLock;
 pub use error::SetupError;
 pub use files::replace_private;
-pub use host::compat::{
-    Replacement, Restore, has_left, inherit_credentials, prepare_first, prepare_joining,
-    prepare_restored, retire_obsolete,
-};
 #[cfg(any(test, feature = "model"))]
 pub use host::model;
-pub use host::{Applied, Choices, HostLock, Keys, Plan, is_running_as_member};
+pub use host::{Applied, Choices, HostLock, Keys, Plan};
 pub use layout::{Layout, Service, state_dir};
 pub use profile::Profile;
 pub use rotation_files::RotationFiles;
-pub use startup::{
-    establish, found, has_peers, join, recovery_key, settings_to_take, wait_until_serving,
-};
+pub use startup::{establish, found, has_peers, join, recovery_key, wait_until_serving};
 pub use token::{JoinToken, NewInvitation, Role, Secret, read_recovery_key};

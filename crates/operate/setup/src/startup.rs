@@ -1,7 +1,5 @@
 //! Makes a member whose server has just been started a voter of its cluster.
 
-use std::collections::BTreeMap;
-
 use tokio::time::sleep;
 
 use super::cluster::Cluster;
@@ -94,28 +92,6 @@ pub async fn recovery_key(layout: &Layout) -> Result<Option<String>, SetupError>
         Reply::Access(AccessReply::RecoveryKey { key }) => Some(key.0),
         _ => None,
     })
-}
-
-/// The settings on which a joining member must agree with the others. There are none once it has joined, or from a
-/// member before 0.4.0.
-///
-/// # Errors
-///
-/// The cluster refuses the token.
-pub async fn settings_to_take(
-    layout: &Layout,
-    token: &JoinToken,
-) -> Result<BTreeMap<String, String>, SetupError> {
-    if layout.has_data() {
-        return Ok(BTreeMap::new());
-    }
-    patiently(async || {
-        match Cluster::find(token).await?.redeem(token, &layout.credentials(), None).await? {
-            (AccessReply::Member { settings, .. }, _) => Ok(settings),
-            (reply, _) => Err(SetupError::of_reply(Reply::Access(reply))),
-        }
-    })
-    .await
 }
 
 /// Has the cluster add this member, in place of `replaced` if that is given. Returns its id. `progress` gets reports

@@ -29,7 +29,6 @@ local: unix put=* work=* look=* manage=*
 
 /// Where the first member of a restored cluster gets its keys.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Keys {
     /// From the backup.
     Unsealed(KeyFiles),
@@ -43,7 +42,6 @@ pub enum Keys {
 
 /// What a command has done to a host.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Applied {
     /// False if a server already runs with these files.
     pub must_start: bool,

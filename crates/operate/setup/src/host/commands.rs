@@ -25,7 +25,6 @@ use beanpole_tls::KeyFiles;
 
 /// The flags of the commands. Each uses its own.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Choices {
     /// `--force`.
     pub is_forced: bool,
@@ -48,7 +47,6 @@ type ReadMembers = fn(&Path) -> Vec<String>;
 
 /// A decision for which the caller may have to write a queue, before [`HostLock::carry_out`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Plan {
     decision: Decision,
     unsealed: Option<KeyFiles>,
@@ -117,7 +115,7 @@ impl HostLock {
         self.apply(&decision, Material { certificate_seconds, ..material }).await
     }
 
-    pub(super) async fn plan_join<'a>(
+    async fn plan_join<'a>(
         &self,
         (address, token): (&MemberAddress, &'a JoinToken),
         choices: &Choices,

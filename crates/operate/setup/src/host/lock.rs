@@ -22,11 +22,9 @@ const START_PAUSE: Duration = Duration::from_millis(20);
 
 /// Excludes other commands from a data directory. Dropping it removes an uncommitted draft.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HostLock {
     pub(super) layout: Layout,
-    /// `None` if the caller of an older procedure has it.
-    directory: Option<DirectoryLock>,
+    _directory: DirectoryLock,
 }
 
 impl HostLock {
@@ -38,7 +36,7 @@ impl HostLock {
     pub fn take(layout: &Layout) -> Result<Self, SetupError> {
         layout.require_own_credentials()?;
         let dir = &layout.data_dir;
-        let lock = Self { layout: layout.clone(), directory: Some(DirectoryLock::take(dir)?) };
+        let lock = Self { layout: layout.clone(), _directory: DirectoryLock::take(dir)? };
         exchange::complete(dir).map_err(cannot("complete the earlier replacement of", dir))?;
         Ok(lock)
     }
@@ -50,11 +48,6 @@ impl HostLock {
     /// As [`Self::take`].
     pub fn of_new_directory(dir: &Path) -> Result<Self, SetupError> {
         Self::take(&Layout::choose(None, Some(dir.to_owned()), true)?)
-    }
-
-    /// For the procedures of 0.4.0, whose callers lock the directory themselves.
-    pub(crate) fn held_by_caller(layout: &Layout) -> Self {
-        Self { layout: layout.clone(), directory: None }
     }
 
     /// Whether a command was interrupted while it exchanged the contents of `dir`. They must not be used until the
@@ -164,9 +157,7 @@ impl HostLock {
 
 impl Drop for HostLock {
     fn drop(&mut self) {
-        if self.directory.is_some() {
-            // The next attempt removes what is left.
-            drop(RealDisk.remove_dir_all(&self.draft()));
-        }
+        // The next attempt removes what is left.
+        drop(RealDisk.remove_dir_all(&self.draft()));
     }
 }

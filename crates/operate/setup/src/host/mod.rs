@@ -3,11 +3,10 @@
 //! Every command takes the `lock`, has `read` turn the files into one `state`, and lets the pure `plan` answer its
 //! `intent` with steps or a `refusal`. Only `apply` writes. `commands` connects these, and fetches what a plan asks
 //! for, such as the clusters that run nearby (`neighbors`). A new queue is written to a draft, and takes effect at one
-//! commit point (`exchange`). `compat` has the procedures that 0.4.0 exports.
+//! commit point (`exchange`).
 
 mod apply;
 mod commands;
-pub(crate) mod compat;
 mod exchange;
 mod intent;
 mod lock;
@@ -27,5 +26,4 @@ pub(crate) use commands::{check_declared, fate_of};
 pub(crate) use exchange::PREVIOUS;
 pub use lock::HostLock;
 pub(crate) use read::fate_line;
-pub use read::is_running_as_member;
 pub(crate) use state::{FATE, Mark};

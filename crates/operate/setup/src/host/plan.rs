@@ -132,7 +132,7 @@ fn join(intent: &Join, state: &HostState, offered: &Offered) -> Planned {
     Ok(decision(steps, must_start))
 }
 
-pub(super) fn has_left(invitation: &str, state: &HostState) -> bool {
+fn has_left(invitation: &str, state: &HostState) -> bool {
     state.has_identity()
         && state.mark(Mark::Origin) == Some(CREATE)
         && state.mark(Mark::Invitation) == Some(invitation)
@@ -209,7 +209,7 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
     Ok(Decision { steps, keys: Some(keys), ..decision })
 }
 
-pub(super) fn require_restorable(is_trial: bool, state: &HostState) -> Planned<()> {
+fn require_restorable(is_trial: bool, state: &HostState) -> Planned<()> {
     refuse_if(
         is_trial && (state.queue != Queue::None || state.config != Config::Missing),
         Refusal::TrialOverData,
@@ -218,7 +218,7 @@ pub(super) fn require_restorable(is_trial: bool, state: &HostState) -> Planned<(
 }
 
 /// The base port that this host has had, or else the one that `host` or another member has among the `old` addresses.
-pub(super) fn old_port(host: &str, old: &[String], state: &HostState) -> Option<u16> {
+fn old_port(host: &str, old: &[String], state: &HostState) -> Option<u16> {
     let listed =
         old.iter().find(|it| certificate_host(it) == certificate_host(host)).or(old.first());
     base_port(
@@ -226,7 +226,7 @@ pub(super) fn old_port(host: &str, old: &[String], state: &HostState) -> Option<
     )
 }
 
-pub(super) fn is_restored(backup: &Backup, state: &HostState) -> Planned<bool> {
+fn is_restored(backup: &Backup, state: &HostState) -> Planned<bool> {
     let Some(mark) = state.mark(Mark::RestoredFrom).filter(|_| state.has_identity()) else {
         return Ok(false);
     };
@@ -238,7 +238,7 @@ pub(super) fn is_restored(backup: &Backup, state: &HostState) -> Planned<bool> {
     }
 }
 
-pub(super) fn resumed_restore(address: &MemberAddress, state: &HostState) -> Planned<Vec<Step>> {
+fn resumed_restore(address: &MemberAddress, state: &HostState) -> Planned<Vec<Step>> {
     if let Some(old) = other_address(address, state) {
         return Err(Refusal::RestoredBefore(format!("as {old}")));
     }
@@ -250,7 +250,7 @@ pub(super) fn resumed_restore(address: &MemberAddress, state: &HostState) -> Pla
     })
 }
 
-pub(super) fn key_source(backup: &Backup, state: &HostState) -> KeySource {
+fn key_source(backup: &Backup, state: &HostState) -> KeySource {
     let local = state.lineage().filter(|_| state.has_keys());
     let relation = |old: &Lineage| local.as_ref().map(|local| compare_keys(old, local));
     if backup.is_unsealed {
@@ -278,7 +278,7 @@ pub(super) fn key_source(backup: &Backup, state: &HostState) -> KeySource {
     }
 }
 
-pub(super) fn restored_keys(
+fn restored_keys(
     keys: KeySource,
     backup: &Backup,
     state: &HostState,
@@ -360,7 +360,7 @@ fn declared(
     }
 }
 
-pub(super) fn emptying(keeps_data: bool) -> Vec<Step> {
+fn emptying(keeps_data: bool) -> Vec<Step> {
     let steps = [Step::Draft { has_queue: false }, Step::Commit].into_iter();
     steps.chain((!keeps_data).then_some(Step::DeletePrevious)).collect()
 }
@@ -451,7 +451,7 @@ fn other_address<'a>(new: &MemberAddress, state: &'a HostState) -> Option<&'a st
 }
 
 /// Gives the first member of a cluster the keys that it lacks.
-pub(super) fn missing_keys(present: &Credentials) -> Vec<Step> {
+fn missing_keys(present: &Credentials) -> Vec<Step> {
     let are_missing = [present.ca_key.is_none(), present.ca.is_none(), !present.has_secret];
     let keys =
         Key::ALL.into_iter().zip(are_missing).filter(|it| it.1).map(|(key, _)| Step::NewKey(key));
@@ -471,7 +471,7 @@ fn offered_keys(cluster: &Lineage) -> Vec<Step> {
 }
 
 /// The generation comes first, so that the old keys never serve a new queue without it.
-pub(super) fn inherited_keys(state: &HostState, offered: &Offered) -> Vec<Step> {
+fn inherited_keys(state: &HostState, offered: &Offered) -> Vec<Step> {
     match state.credentials == Credentials::default() {
         true => Vec::new(),
         false => vec![

@@ -144,7 +144,7 @@ pub(crate) fn fate_line(fate: Fate, (cluster, member): (u128, u64)) -> String {
 
 /// Whether the server in this layout runs with the settings that were written for it; `None` if none runs.
 /// It waits for the end of a server that is stopping.
-pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
+async fn is_running_as_member(layout: &Layout) -> Option<bool> {
     let ask = |request| async move { ask_within(&layout.data_dir, &request, ASK_LIMIT).await.ok() };
     let if_ending = |reply: &Option<Reply>| match reply {
         Some(Reply::Metrics(MetricsReply::Summary(it))) if it.health.starts_with(PHASE_ENDING) => {
