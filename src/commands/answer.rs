@@ -9,7 +9,7 @@ use beanpole_protocol::admin::Reply;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum CommandError {
+pub(super) enum CommandError {
     /// The configuration file cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -4,7 +4,7 @@ use beanpole_config::PathError;
 
 /// Why a command line is refused. The texts are those of beanstalkd where it has one.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum UsageError {
+pub(super) enum UsageError {
     /// There is no such flag.
     #[error("unknown flag: {0}")]
     UnknownFlag(String),
@@ -60,7 +60,7 @@ pub enum UsageError {
 
 impl UsageError {
     /// Shortens clap's error to three lines: what is wrong, with clap's tip, then the usage, and where the help is.
-    pub(crate) fn of_command(error: &clap::Error) -> Self {
+    pub(super) fn of_command(error: &clap::Error) -> Self {
         let text = error
             .to_string()
             .replace("invalid digit found in string", "expected a whole number")

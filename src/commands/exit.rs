@@ -19,7 +19,7 @@ use beanpole_tools::backup::{BackupError, Outcome};
 use rustix::io::Errno;
 
 /// beanstalkd's exit code for a bad flag.
-pub const EXIT_USAGE: u8 = 5;
+pub(super) const EXIT_USAGE: u8 = 5;
 /// The command was refused, or has failed.
 pub(super) const EXIT_FAILED: u8 = 1;
 /// The data directory cannot be used.

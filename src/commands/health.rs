@@ -1,6 +1,5 @@
 //! `beanpole health`: asks the metrics port of a server whether it is well, for containers and scripts.
 
-use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -53,24 +52,24 @@ pub(super) struct Arguments {
 }
 
 /// The question for a metrics port.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Probe {
+#[derive(Debug, Args)]
+struct Probe {
     /// Exit with 1 unless the server is ready for clients
     #[arg(long)]
-    pub ready: bool,
+    ready: bool,
 
     /// The server's metrics address (default: BEANPOLE_METRICS)
     #[arg(long, value_name = "ADDR")]
-    pub metrics: Option<String>,
+    metrics: Option<String>,
 
     /// Read the address from this configuration file of the server
     #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = HEADING)]
-    pub config: Option<PathBuf>,
+    config: Option<PathBuf>,
 }
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum HealthError {
+enum HealthError {
     /// The address cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -106,7 +105,7 @@ impl Arguments {
             let both = "--metrics cannot be combined with --data-dir, --server or --profile";
             return if self.probe.metrics.is_some() { Err(usage(both)) } else { self.ask_member() };
         }
-        match self.probe.ask(std::env::vars_os()) {
+        match self.probe.ask() {
             Ok(answer) => Ok(answer),
             Err(HealthError::NoAddress) => self.ask_member(),
             Err(error @ HealthError::Nobody { .. }) => Err(end(EXIT_NOBODY, error)),
@@ -128,12 +127,9 @@ impl Arguments {
 
 impl Probe {
     /// Asks the server. Returns whether it is well, and its phase.
-    pub(crate) fn ask(
-        &self,
-        variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<(bool, String), HealthError> {
+    fn ask(&self) -> Result<(bool, String), HealthError> {
         let config = self.config.as_deref();
-        let address = metrics_of_server(self.metrics.clone(), variables, config)?
+        let address = metrics_of_server(self.metrics.clone(), std::env::vars_os(), config)?
             .ok_or(HealthError::NoAddress)?;
         let path = if self.ready { "/readyz" } else { "/livez" };
         let runtime = task::runtime();

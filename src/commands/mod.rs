@@ -6,21 +6,21 @@
 //! Each command has a file with its `Arguments`, their `run`, and the exit statuses of its errors. The doc comments
 //! of `Arguments` are its help, and `help` has its examples. A command with many subcommands has a directory of such files.
 
-pub(crate) mod agent;
+mod agent;
 mod announcement;
-pub(crate) mod answer;
+mod answer;
 mod backup;
 mod bench;
-pub(crate) mod cluster;
+mod cluster;
 mod conflicts;
 mod connection;
 mod console;
 mod declared;
-pub(crate) mod demo;
-pub(crate) mod error;
-pub(crate) mod exit;
+mod demo;
+mod error;
+mod exit;
 mod following;
-pub(crate) mod health;
+mod health;
 mod help;
 mod hints;
 mod import;
@@ -33,7 +33,7 @@ mod mover;
 mod new_cluster;
 mod new_member;
 mod order;
-pub(crate) mod pages;
+mod pages;
 mod pasting;
 mod point;
 mod preflight;
@@ -42,13 +42,13 @@ mod printed_tests;
 mod recover;
 mod replaced_profile;
 mod restore;
-pub(crate) mod server;
+mod server;
 #[cfg(test)]
 mod tests;
-pub(crate) mod token;
+mod token;
 mod top;
-pub(crate) mod tube;
-pub(crate) mod values;
+mod tube;
+mod values;
 mod without_root;
 
 use std::ffi::OsString;
@@ -95,7 +95,7 @@ pub fn main() -> ExitCode {
 }
 
 /// The server's flags and the commands in one definition, for the manual pages and the completions.
-pub(crate) fn documented() -> clap::Command {
+fn documented() -> clap::Command {
     let tree = Command::tree();
     let commands = tree.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
     server::Arguments::command().subcommands(commands)

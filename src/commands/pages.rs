@@ -11,11 +11,11 @@ use clap_complete::Shell;
 use super::exit::{Step, failed};
 
 /// Write the manual pages and the completions for bash, fish and zsh into a directory
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// The directory, which must exist
     #[arg(value_name = "DIR")]
-    pub dir: PathBuf,
+    dir: PathBuf,
 }
 
 impl Arguments {
@@ -24,7 +24,7 @@ impl Arguments {
     }
 
     /// Writes all files for `program` into the directory, over those of the same names.
-    pub(crate) fn write(&self, program: &Command) -> io::Result<()> {
+    fn write(&self, program: &Command) -> io::Result<()> {
         let dir = &self.dir;
         let named = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display()))

@@ -12,9 +12,8 @@ use super::{Command, server};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const SOURCES: [&str; 4] = ["src", "crates", "protocol", "packaging/prometheus/beanpole.rules.yml"];
 
-/// Tests, the frozen parsers, and the examples of the help, which have a test of their own.
-const LEFT_OUT: [&str; 5] =
-    ["tests.rs", "/tests/", "src/compat/", "commands/help.rs", "system/src/shell.rs"];
+/// Tests, and the examples of the help, which have a test of their own.
+const LEFT_OUT: [&str; 4] = ["tests.rs", "/tests/", "commands/help.rs", "system/src/shell.rs"];
 
 const OTHER_PROGRAMS: [&str; 12] = [
     "apt",

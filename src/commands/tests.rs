@@ -112,7 +112,7 @@ fn an_agent_listens_where_a_server_does() {
 #[test]
 fn an_agent_must_not_be_its_own_member() {
     let Ok(Command::Agent(agent)) = read("agent --members a:1,127.0.0.1:11300") else { panic!() };
-    let error = agent.check_listen_address().expect_err("it would connect to itself").to_string();
+    let error = agent.check_listen_address().expect_err("it would connect to itself");
     assert!(error.contains("choose another --listen"), "{error}");
 }
 

@@ -10,7 +10,7 @@ pub(super) const NEEDLESS_YES_HELP: &str =
     "Accepted for scripts; this command never asks for confirmation";
 
 /// Parses a duration from 1 to `MAX` seconds.
-pub(crate) fn seconds_up_to<const MAX: u32>(text: &str) -> Result<u64, String> {
+pub(super) fn seconds_up_to<const MAX: u32>(text: &str) -> Result<u64, String> {
     // These flags were plain integers in 0.2.0, which may have a sign.
     match parse_seconds(text.strip_prefix('+').unwrap_or(text)) {
         Ok(seconds) if (1..=MAX).contains(&seconds) => Ok(seconds.into()),
@@ -19,7 +19,7 @@ pub(crate) fn seconds_up_to<const MAX: u32>(text: &str) -> Result<u64, String> {
     }
 }
 
-pub(crate) fn read_name(text: &str) -> Result<String, &'static str> {
+pub(super) fn read_name(text: &str) -> Result<String, &'static str> {
     if text == "anonymous" {
         return Err("this name is reserved for clients without a token");
     }
@@ -27,16 +27,16 @@ pub(crate) fn read_name(text: &str) -> Result<String, &'static str> {
     is_good.then(|| text.to_owned()).ok_or("invalid name: expected letters, digits and -+/;.$_()")
 }
 
-pub(crate) fn read_right(text: &str) -> Result<String, RightsError> {
+pub(super) fn read_right(text: &str) -> Result<String, RightsError> {
     Rights::read([text]).map(|_| text.to_owned())
 }
 
-pub(crate) fn read_tube(typed: &str) -> Result<TubeName, InvalidTubeName> {
+pub(super) fn read_tube(typed: &str) -> Result<TubeName, InvalidTubeName> {
     TubeName::new(typed.as_bytes())
 }
 
 /// Reads the answer to a question.
-pub(crate) fn is_yes(input: &mut impl std::io::BufRead) -> bool {
+pub(super) fn is_yes(input: &mut impl std::io::BufRead) -> bool {
     let mut line = String::new();
     let read = input.read_line(&mut line);
     read.is_ok() && matches!(line.trim().to_lowercase().as_str(), "y" | "yes")

@@ -5,7 +5,6 @@ mod port;
 mod reach;
 mod stopping;
 
-use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,7 +20,6 @@ use self::stopping::{ignore_user_signals, stop_requests};
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
-use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, say_now, setup_failed, usage};
 use super::replaced_profile::warn_if_replaced;
 use super::values::{TOKEN_HELP, seconds_up_to};
@@ -55,116 +53,111 @@ const MANUAL: [&str; 6] =
     ["members", "tls_authority", "tls_certificate", "tls_key", "tls_revoked", "token_file"];
 
 /// Run a local proxy that keeps client sessions alive during failover
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 #[command(
     next_display_order = 1,
     group = ArgGroup::new("by_secret").args(["peers"]).conflicts_with_all(MANUAL).conflicts_with("join")
 )]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     /// The address that client libraries connect to
     #[arg(long, value_name = "ADDRESS:PORT", default_value = LISTEN_DEFAULT,
           value_parser = read_listened)]
-    pub listen: String,
+    pub(super) listen: String,
 
     /// Session timeout, from 1s to 60s
     #[arg(long, value_name = "SECONDS", default_value_t = LEASE_SECONDS_DEFAULT, value_parser = seconds_up_to::<60>)]
-    pub lease: u64,
+    pub(super) lease: u64,
 
     /// Refuse puts with DRAINING once no member has served for TIME, such as 5s. With `off`, clients wait. --join saves it
     /// (default: the saved value, or off)
     #[arg(long, value_name = "TIME", value_parser = FailAfter::parse)]
-    pub fail_after: Option<FailAfter>,
+    fail_after: Option<FailAfter>,
 
     /// After SIGTERM, how long to wait for workers to finish their jobs, at most 1h
     #[arg(long, value_name = "TIME", default_value_t = DRAIN_SECONDS_DEFAULT, value_parser = read_drain_timeout)]
-    pub drain_timeout: u32,
+    drain_timeout: u32,
 
     /// Serve metrics and health checks by HTTP at ADDR: HOST:PORT, or a port of 127.0.0.1 (default:
     /// BEANPOLE_METRICS, or off)
     #[arg(long, value_name = "ADDR")]
-    pub metrics: Option<String>,
+    metrics: Option<String>,
 
     /// Connect with TLS, and verify members with the CA certificates in FILE
     #[arg(long = "tls-ca", visible_alias = "tls-authority", value_name = "FILE", value_parser = path_parser())]
-    pub tls_authority: Option<PathBuf>,
+    tls_authority: Option<PathBuf>,
 
     /// The certificate of this agent, for mutual TLS
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires_all = ["tls_authority", "tls_key"])]
-    pub tls_certificate: Option<PathBuf>,
+    tls_certificate: Option<PathBuf>,
 
     /// The private key of that certificate
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "tls_certificate")]
-    pub tls_key: Option<PathBuf>,
+    tls_key: Option<PathBuf>,
 
     /// Reject certificates that are revoked by the CRLs in FILE
     #[arg(long = "tls-crl", visible_alias = "tls-revoked", value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
-    pub tls_revoked: Option<PathBuf>,
+    tls_revoked: Option<PathBuf>,
 
     /// Authenticate with the token in FILE, as printed by `beanpole token new`
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
-    pub token_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
 
     /// Log each connection
     #[arg(long, short = 'V')]
-    pub verbose: bool,
+    verbose: bool,
 
     /// The format of the log (default: text)
     #[arg(long, value_name = "FORMAT", ignore_case = true)]
-    pub log_format: Option<LogFormat>,
+    log_format: Option<LogFormat>,
 
     /// The client addresses of the members, separated by commas
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', display_order = 0,
           value_parser = read_dialled)]
-    pub members: Vec<String>,
+    pub(super) members: Vec<String>,
 
     #[arg(long, value_name = "TOKEN", help = TOKEN_HELP, conflicts_with_all = MANUAL)]
-    pub join: Option<String>,
+    join: Option<String>,
 
     #[command(flatten)]
-    pub declared: DeclaredArguments,
+    declared: DeclaredArguments,
 
     /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
     /// or ~/.local/state/beanpole/agent)
     #[arg(long, value_name = "DIR", value_parser = path_parser(), conflicts_with_all = MANUAL)]
-    pub state_dir: Option<PathBuf>,
+    state_dir: Option<PathBuf>,
 
     /// With --join, run the agent in this process, even if the systemd unit is installed
     #[arg(long, requires = "join")]
-    pub foreground: bool,
+    foreground: bool,
 
     /// Move to an unrelated cluster even while this agent's own cluster is running
     #[arg(long, conflicts_with_all = MANUAL)]
-    pub force: bool,
+    force: bool,
 
     /// Check these options and the files that they name, and exit
     #[arg(long, hide = true)]
-    pub check_start: bool,
+    check_start: bool,
 
     // The process with which the agent exits.
     #[arg(long = "end-with-parent", value_name = None, hide = true)]
-    pub parent: Option<i32>,
+    parent: Option<i32>,
 }
 
 /// Why an agent cannot run.
 #[derive(Debug, thiserror::Error)]
-pub enum AgentError {
+enum AgentError {
     /// The members or the lease cannot be used.
     #[error(transparent)]
     Options(#[from] OptionsError),
     /// The address for metrics cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A file of TLS cannot be used.
+    /// A file of TLS, or that of the token, cannot be used.
     #[error(transparent)]
-    Tls(#[from] FileError),
-    /// The token cannot be used.
-    #[error("{}: {why}", path.display())]
-    Token {
-        /// Its file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
+    File(#[from] FileError),
+    /// The agent cannot join, or cannot use its profile.
+    #[error(transparent)]
+    Setup(#[from] SetupError),
     /// The address cannot be bound.
     #[error(
         "cannot listen on {address}: {source}. Stop and disable the program that has this port, after you have moved any jobs out of it, or choose another address with --listen (for metrics, with --metrics)"
@@ -194,35 +187,6 @@ enum Source {
     Token(PathBuf, JoinToken),
 }
 
-/// Why the command has failed.
-enum Failure {
-    Setup(SetupError),
-    Agent(AgentError),
-}
-
-impl From<SetupError> for Failure {
-    fn from(error: SetupError) -> Self {
-        Self::Setup(error)
-    }
-}
-
-impl From<AgentError> for Failure {
-    fn from(error: AgentError) -> Self {
-        Self::Agent(error)
-    }
-}
-
-/// What a serving process needs besides its flags and its profile.
-struct Launch {
-    /// `None` if it is not open yet.
-    port: Option<Port>,
-    fail_after: FailAfter,
-    /// Whether SIGTERM begins a drain.
-    drains: bool,
-    /// The value of `BEANPOLE_METRICS`.
-    metrics: Option<OsString>,
-}
-
 impl Arguments {
     pub(super) fn run(self) -> Step {
         if let Some(parent) = self.parent {
@@ -230,32 +194,30 @@ impl Arguments {
         }
         self.check_listen_address().map_err(usage)?;
         let result = if self.check_start { self.check() } else { self.start() };
-        result.inspect_err(|_| Port::release()).map_err(|failure| match failure {
-            Failure::Setup(error) => setup_failed(error),
-            Failure::Agent(error @ AgentError::Listen { .. }) => end(EXIT_ADDRESS, error),
-            Failure::Agent(error @ (AgentError::Options(_) | AgentError::Config(_))) => {
-                usage(error)
-            }
-            Failure::Agent(error) => failed(error),
+        result.inspect_err(|_| Port::release()).map_err(|error| match error {
+            AgentError::Setup(error) => setup_failed(error),
+            AgentError::Listen { .. } => end(EXIT_ADDRESS, error),
+            AgentError::Options(_) | AgentError::Config(_) => usage(error),
+            AgentError::File(_) | AgentError::System { .. } => failed(error),
         })
     }
 
     /// The saved profile is left out, because only the unit itself can reach its directory.
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), AgentError> {
         self.declared.access()?;
-        self.tls_files().map(Tls::open).transpose().map_err(AgentError::from)?;
-        self.token_file.as_deref().map(read_token).transpose().map_err(AgentError::from)?;
-        self.metrics_address(std::env::var_os("BEANPOLE_METRICS"))?;
+        self.tls_files().map(Tls::open).transpose()?;
+        self.token_file.as_deref().map(read_token).transpose()?;
+        self.metrics_address()?;
         Ok(())
     }
 
-    fn metrics_address(&self, variable: Option<OsString>) -> Result<Option<String>, AgentError> {
+    fn metrics_address(&self) -> Result<Option<String>, AgentError> {
         // Other variables may be those of a server on the same machine.
-        let variable = variable.map(|address| ("BEANPOLE_METRICS".into(), address));
-        Ok(metrics_of_server(self.metrics.clone(), variable.into_iter(), None)?)
+        let variable = std::env::vars_os().filter(|(name, _)| name == "BEANPOLE_METRICS");
+        Ok(metrics_of_server(self.metrics.clone(), variable, None)?)
     }
 
-    fn start(&self) -> Result<(), Failure> {
+    fn start(&self) -> Result<(), AgentError> {
         let inherited = Port::inherited(&self.listen).map_err(|error| self.cannot_listen(error))?;
         logging::start(u8::from(self.verbose), self.log_format.unwrap_or(LogFormat::Text));
         let (source, is_service) = self.source()?;
@@ -281,13 +243,11 @@ impl Arguments {
             }
             port => port,
         };
-        let metrics = std::env::var_os("BEANPOLE_METRICS");
-        let launch = Launch { port, fail_after, drains: self.parent.is_none(), metrics };
-        if launch.port.is_some() {
-            return self.launch(launch, async { Ok(self.profile(&source).await?) });
+        if port.is_some() {
+            return self.launch(port, fail_after, self.profile(&source));
         }
         match block_on(self.profile_unless_stopped(&source))? {
-            Some(profile) => self.launch(launch, async { Ok(profile) }),
+            Some(profile) => self.launch(None, fail_after, async { Ok(profile) }),
             None => Ok(()),
         }
     }
@@ -298,13 +258,13 @@ impl Arguments {
         dir: &Path,
         token: &JoinToken,
         is_service: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), AgentError> {
         let before = FailAfter::saved_in(dir).ok();
         let replaced = Profile::open(dir.to_owned()).ok();
         let profile = block_on(Profile::join_or_move(dir.to_owned(), token, self.force))?;
         warn_if_replaced(replaced, &profile, "this agent's access", "invite this host again");
         self.fail_after.map(|it| it.save_in(dir)).transpose()?;
-        let warning = reach::probe(&profile).map_err(AgentError::from)?;
+        let warning = reach::probe(&profile)?;
         if is_service {
             Service::AGENT.start(dir)?;
             print(match warning {
@@ -333,14 +293,14 @@ impl Arguments {
     }
 
     /// Refuses an agent that would connect to itself.
-    pub(crate) fn check_listen_address(&self) -> Result<(), UsageError> {
+    pub(super) fn check_listen_address(&self) -> Result<(), String> {
         let listen = &self.listen;
         if !self.members.contains(listen) {
             return Ok(());
         }
-        Err(UsageError::OfCommand(format!(
+        Err(format!(
             "the agent's listen address {listen} is one of --members: choose another --listen"
-        )))
+        ))
     }
 
     /// Also returns whether the systemd unit is to run the agent.
@@ -412,7 +372,7 @@ impl Arguments {
     async fn profile_unless_stopped(
         &self,
         source: &Source,
-    ) -> Result<Option<Option<Profile>>, Failure> {
+    ) -> Result<Option<Option<Profile>>, AgentError> {
         ignore_user_signals().map_err(cannot_handle_signals)?;
         if !matches!(source, Source::Declared(..)) {
             return Ok(Some(self.profile(source).await?));
@@ -425,37 +385,29 @@ impl Arguments {
         }
     }
 
-    /// Serves client libraries with the flags of a manual set-up until SIGTERM or SIGINT, without a drain. `metrics` is the
-    /// value of `BEANPOLE_METRICS`.
-    pub(crate) fn serve(&self, metrics: Option<OsString>) -> Result<(), AgentError> {
-        self.launch(
-            Launch { port: None, fail_after: FailAfter(None), drains: false, metrics },
-            async { Ok(None) },
-        )
-    }
-
-    /// Serves client libraries until a signal. It connects to the cluster when `profile` completes.
-    fn launch<E: From<AgentError>>(
+    /// Serves client libraries until a signal, on `port` if that is open already. It connects to the cluster when
+    /// `profile` completes.
+    fn launch(
         &self,
-        launch: Launch,
-        profile: impl Future<Output = Result<Option<Profile>, E>>,
-    ) -> Result<(), E> {
-        let metrics = self.metrics_address(launch.metrics)?;
+        port: Option<Port>,
+        fail_after: FailAfter,
+        profile: impl Future<Output = Result<Option<Profile>, SetupError>>,
+    ) -> Result<(), AgentError> {
+        let metrics = self.metrics_address()?;
         open_files::raise_limit();
         let runtime = task::runtime()
             .map_err(|source| AgentError::System { what: "start the runtime", source })?;
         task::block_on(&runtime, async {
-            let (drain, stop) = stop_requests(launch.drains.then_some(self.drain_timeout))
+            let (drain, stop) = stop_requests(self.parent.is_none().then_some(self.drain_timeout))
                 .map_err(cannot_handle_signals)?;
-            let port = launch.port.map_or_else(|| Port::bind(&self.listen), Ok);
+            let port = port.map_or_else(|| Port::bind(&self.listen), Ok);
             let (listener, address) =
                 port.and_then(Port::into_listener).map_err(|error| self.cannot_listen(error))?;
             if address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback()) {
                 tracing::warn!(target: "beanpole", "every host that can reach {address} has this agent's permissions, without TLS or a password");
             }
             let options = Options { lease: Duration::from_secs(self.lease), ..Options::default() };
-            let client =
-                Client::for_proxy(options, launch.fail_after.0).map_err(AgentError::from)?;
+            let client = Client::for_proxy(options, fail_after.0)?;
             let libraries = Arc::new(Libraries::default());
             let status = format!("Applications connect to {address}.");
             drop(sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]));
@@ -501,9 +453,7 @@ impl Arguments {
             security = security.tls(Arc::clone(tls));
         }
         if let Some(path) = &self.token_file {
-            let token = read_token(path)
-                .map_err(|FileError { path, why }| AgentError::Token { path, why })?;
-            security = security.credentials(token);
+            security = security.credentials(read_token(path)?);
         }
         let mut members = self.members.clone();
         if let Some(profile) = &profile {
@@ -533,7 +483,7 @@ impl Arguments {
     }
 
     /// The files of TLS; `None` without it.
-    pub(crate) fn tls_files(&self) -> Option<Files> {
+    fn tls_files(&self) -> Option<Files> {
         self.tls_authority.is_some().then(|| Files {
             own: self.tls_certificate.clone().zip(self.tls_key.clone()),
             authority: self.tls_authority.clone(),

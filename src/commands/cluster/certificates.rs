@@ -14,7 +14,7 @@ use beanpole_protocol::admin::Reply;
 use beanpole_tls::{Authority, FileError, certificate_host};
 
 /// How long certificates are valid, days. One that expires unnoticed stops a cluster.
-pub(crate) const DAYS: u32 = 3650;
+const DAYS: u32 = 3650;
 
 /// The names of an authority's own files.
 const RESERVED: [&str; 2] = ["authority", "revoked"];
@@ -22,29 +22,29 @@ const RESERVED: [&str; 2] = ["authority", "revoked"];
 /// Manual setup: create a private CA, and issue or revoke TLS certificates
 ///
 /// Works offline. Run it on a machine outside the cluster, and copy the files.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// The CA directory; a new CA is created if it has none
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    pub to: PathBuf,
+    to: PathBuf,
 
     /// Issue a certificate: for a member with its DNS names and IP addresses, or for an agent
     #[arg(value_name = "NAME[=HOST,..]", value_parser = holder)]
-    pub holders: Vec<Holder>,
+    holders: Vec<Holder>,
 
     /// Revoke the certificate NAME.pem by adding it to the CRL, revoked.pem
     #[arg(long, value_name = "NAME")]
-    pub revoke: Vec<String>,
+    revoke: Vec<String>,
 
     /// How long the new certificates are valid
     #[arg(long, value_name = "DAYS", default_value_t = DAYS,
           value_parser = clap::value_parser!(u32).range(1..=36_500))]
-    pub days: u32,
+    days: u32,
 }
 
 /// Somebody who gets a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+struct Holder {
     name: String,
     hosts: Vec<String>,
 }
@@ -61,7 +61,7 @@ impl Arguments {
 }
 
 /// Reads `NAME[=HOST,..]`.
-pub(crate) fn holder(text: &str) -> Result<Holder, String> {
+fn holder(text: &str) -> Result<Holder, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
     let is_good = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
     if name.is_empty() || name.starts_with(['.', '-']) || !name.chars().all(is_good) {
@@ -82,7 +82,7 @@ pub(crate) fn holder(text: &str) -> Result<Holder, String> {
 /// # Errors
 ///
 /// [`FileError`]: a file is there already, or cannot be read or written.
-pub(crate) fn issue_and_revoke(arguments: &Arguments) -> Result<String, FileError> {
+fn issue_and_revoke(arguments: &Arguments) -> Result<String, FileError> {
     let Arguments { to, holders, revoke, days } = arguments;
     check_files(arguments)?;
     // The CA must outlive the renewals of short-lived certificates.

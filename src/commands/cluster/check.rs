@@ -8,8 +8,8 @@ use beanpole_admin::is_unsupported;
 use beanpole_protocol::admin::{Reply, Request};
 
 /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// Also exit with 1 if an agent reaches no other member (members before 0.6.0 cannot tell)
     #[arg(long)]
     agents: bool,

@@ -14,7 +14,7 @@ use beanpole_setup::{Layout, SetupError};
 
 /// Create a cluster with TLS and tokens, start its first member, and print the next command
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     member: MemberArguments,
 

@@ -8,7 +8,7 @@ use beanpole_protocol::admin::{AdviceKind, Request, SetupRequest};
 
 /// Hide a piece of advice in `cluster status` until its cause changes, or for good if it recurs by design
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     /// Its kind, as `cluster status` shows it
     #[arg(value_name = "KIND", value_parser = AdviceKind::NAMES.to_vec())]
     kind: String,

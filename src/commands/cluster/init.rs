@@ -9,11 +9,11 @@ use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{PHASE_SERVING, Request};
 
 /// Manual setup: create a cluster on this server, and add the servers at the given addresses
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// Member addresses (HOST:PORT) of the other waiting servers
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
-    pub addresses: Vec<String>,
+    addresses: Vec<String>,
 }
 
 impl Arguments {

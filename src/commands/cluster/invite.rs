@@ -26,7 +26,7 @@ const IDLE_SECONDS_DEFAULT: u32 = 24 * 3600;
 
 /// Print the command that makes another host a member, an agent, an operator, a monitor or a backup host
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     /// Invite an agent instead of a member. Its token gets this name, and NAME-2 and so on for further uses
     #[arg(long, value_name = "NAME", value_parser = read_name, requires = "allow", conflicts_with = "admin")]
     agent: Option<String>,

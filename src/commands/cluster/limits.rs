@@ -11,23 +11,23 @@ use beanpole_protocol::admin::{LimitsRequest, Request};
 use beanpole_queue::LIMIT_MAX;
 
 /// Show or set the limits on tubes, watches, reserved jobs and sessions
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// Tubes, without `default`
     #[arg(long, value_name = "N", value_parser = limit())]
-    pub tubes: Option<u64>,
+    tubes: Option<u64>,
 
     /// Watched tubes, summed over all connections, without `default`
     #[arg(long, value_name = "N", value_parser = limit())]
-    pub watches: Option<u64>,
+    watches: Option<u64>,
 
     /// Reserved jobs
     #[arg(long, value_name = "N", value_parser = limit())]
-    pub held: Option<u64>,
+    held: Option<u64>,
 
     /// Sessions: connections that have sent a write command
     #[arg(long, value_name = "N", value_parser = limit())]
-    pub sessions: Option<u64>,
+    sessions: Option<u64>,
 }
 
 impl Arguments {
@@ -44,6 +44,6 @@ impl Arguments {
 }
 
 /// Reads a limit.
-pub(crate) fn limit() -> clap::builder::RangedU64ValueParser {
+fn limit() -> clap::builder::RangedU64ValueParser {
     clap::value_parser!(u64).range(..=LIMIT_MAX)
 }

@@ -20,45 +20,45 @@ const RECHECKS_MAX: u32 = 6;
 const RECHECK_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Manual setup: add a waiting server to the cluster
-#[derive(Debug, Default, Args)]
-pub(crate) struct Add {
+#[derive(Debug, Args)]
+pub(super) struct Add {
     /// Its member address, HOST:PORT
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
-    pub address: String,
+    address: String,
 }
 
 /// Remove a member permanently
-#[derive(Debug, Default, Args)]
-pub(crate) struct Remove {
+#[derive(Debug, Args)]
+pub(super) struct Remove {
     /// Its id
     #[arg(value_name = "ID", value_parser = read_member)]
-    pub member: u64,
+    member: u64,
 
     #[arg(long, help = FORCE_HELP)]
-    pub force: bool,
+    force: bool,
 }
 
 /// Manual setup: replace a member with a waiting server
-#[derive(Debug, Default, Args)]
-pub(crate) struct Replace {
+#[derive(Debug, Args)]
+pub(super) struct Replace {
     /// The member to replace
     #[arg(value_name = "ID", value_parser = read_member)]
-    pub member: u64,
+    member: u64,
 
     /// The member address of the waiting server, HOST:PORT
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
-    pub address: String,
+    address: String,
 
     #[arg(long, help = FORCE_HELP)]
-    pub force: bool,
+    force: bool,
 }
 
 /// Transfer leadership to another member
-#[derive(Debug, Default, Args)]
-pub(crate) struct Transfer {
+#[derive(Debug, Args)]
+pub(super) struct Transfer {
     /// Its id (default: the most up-to-date member)
     #[arg(value_name = "ID", value_parser = read_member)]
-    pub to: Option<u64>,
+    to: Option<u64>,
 }
 
 impl Add {

@@ -1,19 +1,19 @@
 //! `beanpole cluster`: creates, inspects and changes a cluster.
 
-pub(crate) mod certificates;
-pub(crate) mod check;
+mod certificates;
+mod check;
 mod clients;
 mod create;
 mod dismiss;
 mod exchange;
-pub(crate) mod init;
+mod init;
 mod invite;
-pub(crate) mod limits;
-pub(crate) mod members;
+mod limits;
+mod members;
 mod recover;
 mod recovery_key;
 mod rotate;
-pub(crate) mod status;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -45,7 +45,7 @@ pub(super) struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+enum Command {
     Init(init::Arguments),
     Status(status::Arguments),
     /// List the agents, operators and monitors, with their versions, last contacts and certificates
@@ -107,7 +107,7 @@ impl Command {
     /// # Panics
     ///
     /// For a command that [`Arguments::run`] runs in another way.
-    pub(crate) fn send(
+    fn send(
         &self,
         member: &AtMember,
         is_json: bool,

@@ -17,7 +17,7 @@ use beanpole_tools::backup::{self, BackupError};
 /// Stop that member first. It becomes the only member of a new cluster, which agents and operators
 /// follow, and the command prints how to join the others. The previous data is kept in a subdirectory.
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     /// Write a new data directory instead, and start nothing
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     to: Option<PathBuf>,

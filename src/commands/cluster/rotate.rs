@@ -35,7 +35,7 @@ const AGAIN: &str = "repeat this command, which continues where it has stopped";
 
 /// Replace the cluster's CA and shared secret while it runs, or resume an interrupted rotation
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(super) struct Arguments {
     /// Stop waiting for agents, operators and monitors when none has followed for this long. 0 also skips the wait for
     /// declared agents
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_seconds)]

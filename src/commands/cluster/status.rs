@@ -11,8 +11,8 @@ use beanpole_admin::{Client, table};
 use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, Reply, Request};
 
 /// Show the members, the leader, replication progress, and problems and advice with their fixes
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// For cron or monit: print a summary first, and exit with 1 if there is no quorum or one of these
     #[arg(long, value_name = "WHAT", ignore_case = true)]
     fail_on: Option<Threshold>,

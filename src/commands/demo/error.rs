@@ -8,7 +8,7 @@ use beanpole_config::ConfigError;
 
 /// Why there is no demo.
 #[derive(Debug, thiserror::Error)]
-pub enum DemoError {
+pub(super) enum DemoError {
     /// The directory cannot be used.
     #[error("cannot {action} {}", path.display())]
     Io {

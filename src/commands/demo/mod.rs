@@ -26,10 +26,10 @@ use beanpole_system::chain::Chain;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};
 use beanpole_system::task;
-pub use error::DemoError;
+use error::DemoError;
 use layout::{Layout, MEMBERS, Place};
 use process::Process;
-pub use process::end_with_parent;
+pub(super) use process::end_with_parent;
 use screen::tell;
 use watch::Watcher;
 
@@ -40,16 +40,16 @@ const LIST_NAME: &str = "demo.json";
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
 
 /// Run a local three-member cluster with an agent and the console, and show its state; Ctrl-C stops it
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// The directory for the members' data; existing jobs are kept
     #[arg(long, value_name = "DIR", default_value = "beanpole-demo", value_parser = path_parser())]
-    pub dir: PathBuf,
+    dir: PathBuf,
 
     /// The client port of the first member; the others use the next two, the agent PORT+3, and the console
     /// PORT+80. 0 chooses free ports (default: those in DIR, else 11300)
     #[arg(long, value_name = "PORT")]
-    pub port: Option<u16>,
+    port: Option<u16>,
 }
 
 /// A member in `demo.json`.
@@ -75,7 +75,7 @@ impl Arguments {
 /// # Errors
 ///
 /// [`DemoError`], if there is no cluster.
-pub(crate) fn run_until_signal(arguments: &Arguments) -> Result<(), DemoError> {
+fn run_until_signal(arguments: &Arguments) -> Result<(), DemoError> {
     let failed = |source| DemoError::Io { action: "run in", path: arguments.dir.clone(), source };
     // This thread starts the members, and must not end before them: the kernel would kill them.
     let runtime = task::runtime();

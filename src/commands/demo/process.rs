@@ -141,7 +141,7 @@ pub(super) async fn stop(processes: &mut Vec<Process>) {
 /// # Errors
 ///
 /// The error of the kernel; `NotFound` if the parent has ended already.
-pub fn end_with_parent(parent: i32) -> io::Result<()> {
+pub(crate) fn end_with_parent(parent: i32) -> io::Result<()> {
     // A frozen process would not handle SIGTERM.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid().map(Pid::as_raw_pid) != Some(parent) {

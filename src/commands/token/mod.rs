@@ -2,7 +2,7 @@
 
 mod file;
 mod list;
-pub(crate) mod new;
+mod new;
 mod revoke;
 mod set;
 

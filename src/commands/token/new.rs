@@ -17,23 +17,23 @@ use beanpole_server::access::Rights;
 use beanpole_setup::{Layout, Secret};
 
 /// Create a token and print `NAME TOKEN`, the contents of an agent's --token-file
-#[derive(Debug, Default, Args)]
-pub(crate) struct Arguments {
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
     /// The name of the client
     #[arg(value_name = "NAME", value_parser = read_name)]
-    pub name: String,
+    name: String,
 
     /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard; or admin or inspect
     #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = read_right)]
-    pub allow: Vec<String>,
+    allow: Vec<String>,
 
     /// Add the token's hash to this tokens FILE, instead of storing it in the cluster
     #[arg(long, value_name = "FILE")]
-    pub tokens: Option<PathBuf>,
+    tokens: Option<PathBuf>,
 
     /// Do not store it in the cluster, but print its line for a tokens file to stderr
     #[arg(long, conflicts_with = "tokens")]
-    pub offline: bool,
+    offline: bool,
 }
 
 impl Arguments {
@@ -49,7 +49,7 @@ impl Arguments {
     }
 
     /// Makes a token. Returns what the client needs, and the line for the server.
-    pub(crate) fn make(&self) -> (String, String) {
+    fn make(&self) -> (String, String) {
         let Self { name, allow, .. } = self;
         let secret = Secret::random(32);
         let rights = Rights::read(allow.iter().map(String::as_str)).expect("each was checked");

@@ -33,28 +33,28 @@ const STEPS_PER_SECOND: u32 = 10;
 pub(super) const DRY_RUN_HELP: &str = "Only count the jobs that would be changed";
 
 /// The arguments of `clear`, `kick` and `bury`.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Change {
+#[derive(Debug, Args)]
+pub(super) struct Change {
     /// Jobs of these tubes
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids")]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     #[command(flatten)]
-    pub choice: Choice,
+    choice: Choice,
 
     #[arg(long, help = DRY_RUN_HELP)]
-    pub dry_run: bool,
+    dry_run: bool,
 }
 
 /// The arguments of `move` and `copy`.
 #[derive(Debug, Args)]
-pub(crate) struct ToTube {
+pub(super) struct ToTube {
     /// The destination tube
     #[arg(long, value_name = "TUBE", value_parser = read_tube)]
     to: TubeName,
 
     #[command(flatten)]
-    pub jobs: Change,
+    pub(super) jobs: Change,
 }
 
 /// How a change is carried out.
@@ -114,10 +114,6 @@ impl Change {
 }
 
 impl ToTube {
-    pub(crate) fn new(to: TubeName, jobs: Change) -> Self {
-        Self { to, jobs }
-    }
-
     pub(super) async fn run(
         &self,
         member: &Member,

@@ -25,10 +25,10 @@ const REASONS: [&str; 5] = {
 
 /// List failed and buried jobs with their origin and reason
 #[derive(Debug, Args)]
-pub(crate) struct Failed {
+pub(super) struct Failed {
     /// Only jobs that failed in these tubes, or that are in them now
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     /// Only jobs that failed for this reason
     #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&REASONS))]
@@ -58,10 +58,10 @@ pub(crate) struct Failed {
 
 /// Return failed and buried jobs to their original tubes, with fresh counters
 #[derive(Debug, Args)]
-pub(crate) struct Retry {
+pub(super) struct Retry {
     /// Jobs that failed in these tubes, or that are in them now
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids")]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     #[command(flatten)]
     choice: Choice,

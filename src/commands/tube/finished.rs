@@ -16,10 +16,10 @@ use beanpole_system::clock::{Clock, SystemClock};
 
 /// List the jobs that were deleted, whether they succeeded or not
 #[derive(Debug, Args)]
-pub(crate) struct Finished {
+pub(super) struct Finished {
     /// Only jobs of these tubes
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     /// Only jobs whose class contains this text, in any case
     #[arg(long, value_name = "TEXT")]

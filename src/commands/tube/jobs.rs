@@ -13,64 +13,64 @@ use beanpole_protocol::admin::{JobSelection, Reply};
 use beanpole_system::progress::say;
 
 /// List the jobs of tubes
-#[derive(Debug, Default, Args)]
-pub(crate) struct Jobs {
+#[derive(Debug, Args)]
+pub(super) struct Jobs {
     /// The tubes
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids",
           default_value_if("ids", ArgPredicate::IsPresent, "*"))]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     #[command(flatten)]
-    pub filter: Filter,
+    filter: Filter,
 
     #[command(flatten)]
-    pub list: JobList,
+    list: JobList,
 
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new(), help = CONTAINS_HELP,
           display_order = 3)]
-    pub contains: Option<String>,
+    contains: Option<String>,
 
     #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP, display_order = 0)]
-    pub ids: Vec<u64>,
+    pub(super) ids: Vec<u64>,
 
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
-    pub after: Option<String>,
+    after: Option<String>,
 }
 
 /// Show a job's details and body, or what became of it
-#[derive(Debug, Default, Args)]
-pub(crate) struct Job {
+#[derive(Debug, Args)]
+pub(super) struct Job {
     /// Its id
     #[arg(value_name = "ID")]
-    pub id: u64,
+    id: u64,
 
     /// Write only the raw body
     #[arg(long, conflicts_with = "json")]
-    pub raw: bool,
+    raw: bool,
 }
 
 /// List the jobs whose bodies contain a text
-#[derive(Debug, Default, Args)]
-pub(crate) struct Search {
+#[derive(Debug, Args)]
+pub(super) struct Search {
     /// The text to search for (case-sensitive)
     #[arg(value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
-    pub text: String,
+    pub(super) text: String,
 
     /// Only jobs of these tubes
     #[arg(long = "tube", value_name = "PATTERN", value_parser = TubePattern::new)]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     #[command(flatten)]
-    pub filter: Filter,
+    filter: Filter,
 
     #[command(flatten)]
-    pub list: JobList,
+    list: JobList,
 
     #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP, display_order = 0)]
-    pub ids: Vec<u64>,
+    pub(super) ids: Vec<u64>,
 
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
-    pub after: Option<String>,
+    after: Option<String>,
 }
 
 impl Jobs {

@@ -5,19 +5,19 @@
 
 mod answer;
 mod body;
-pub(crate) mod change;
+mod change;
 mod failed;
 mod finished;
-pub(crate) mod jobs;
+mod jobs;
 mod member;
 mod pool_notes;
-pub(crate) mod put;
-pub(crate) mod rules;
-pub(crate) mod selection;
+mod put;
+mod rules;
+mod selection;
 mod table;
 #[cfg(test)]
 mod tests;
-pub(crate) mod tubes;
+mod tubes;
 
 use std::io::{Write, stdout};
 
@@ -51,7 +51,7 @@ pub(super) struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+enum Command {
     List(tubes::List),
     Jobs(jobs::Jobs),
     Job(jobs::Job),
@@ -87,7 +87,7 @@ impl Arguments {
 
 impl Command {
     /// Sends the command to a member, and writes the answer to `out`. Returns whether it was carried out to its end.
-    pub(crate) fn send(
+    fn send(
         &self,
         member: AtMember,
         is_json: bool,

@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = (MESSAGE_BYTES_MAX as usize - 1024) / 4 * 3;
 
 /// Put a job
 #[derive(Debug, Args)]
-pub(crate) struct Put {
+pub(super) struct Put {
     /// The tube
     #[arg(value_name = "TUBE", value_parser = read_tube)]
     tube: TubeName,
@@ -41,10 +41,6 @@ pub(crate) struct Put {
 }
 
 impl Put {
-    pub(crate) fn new(tube: TubeName, body: OsString, priority: u32, delay: u32, ttr: u32) -> Self {
-        Self { tube, body, priority, delay, ttr }
-    }
-
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         let Self { priority, delay, ttr, .. } = *self;
         let (tube, body) = (self.tube.to_string(), read_body(&self.body)?);

@@ -14,7 +14,7 @@ use super::member::Member;
 use super::{pool_notes, table};
 
 /// The end of `set --help`.
-pub(crate) const RULES_HELP: &str = "\
+const RULES_HELP: &str = "\
 Rules:
   max_failures=3              Bury a job at its third failure (TTR expiry or worker disconnect)
   dead_letter=failed          Move failed and expired jobs to this tube instead of burying them
@@ -41,7 +41,7 @@ Only the most specific pattern applies to a tube: rules are not merged. See --in
 /// Set rules of the tubes that match a pattern
 #[derive(Debug, Args)]
 #[command(after_help = RULES_HELP)]
-pub(crate) struct Set {
+pub(super) struct Set {
     /// The tubes, including those created later
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: TubePattern,
@@ -56,11 +56,11 @@ pub(crate) struct Set {
 }
 
 /// Show rules: all, those of a pattern, or those that apply to a tube
-#[derive(Debug, Default, Args)]
-pub(crate) struct Show {
+#[derive(Debug, Args)]
+pub(super) struct Show {
     /// The pattern or the tube
     #[arg(value_name = "PATTERN|TUBE", value_parser = TubePattern::new)]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 }
 
 /// Rules, and what follows from them.
@@ -93,10 +93,6 @@ impl RulesReport {
 }
 
 impl Set {
-    pub(crate) fn new(tubes: TubePattern, rules: Vec<(&'static str, String)>) -> Self {
-        Self { tubes, inherit: false, rules }
-    }
-
     pub(super) async fn run(&self, member: &Member) -> Result<RulesReport, RequestError> {
         let (tubes, values) = (&self.tubes, once_each(&self.rules)?);
         let before = member.client.rules().await?;
@@ -153,7 +149,7 @@ impl Show {
     }
 }
 
-pub(crate) fn read_rule(typed: &str) -> Result<(&'static str, String), String> {
+fn read_rule(typed: &str) -> Result<(&'static str, String), String> {
     let (key, value) = typed.split_once('=').ok_or("expected KEY=VALUE, such as max_failures=3")?;
     canonical_rule(key, value).map_err(|error| error.to_string())
 }

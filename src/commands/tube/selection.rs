@@ -13,46 +13,46 @@ pub(super) const CONTAINS_HELP: &str = "Only jobs whose bodies contain this text
 pub(super) const IDS_HELP: &str = "Only jobs with these ids";
 
 /// Which jobs of the tubes are meant.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Filter {
+#[derive(Debug, Args)]
+pub(super) struct Filter {
     /// Only jobs in these states: ready, reserved, delayed, buried
     #[arg(long = "state", value_name = "STATE,..", value_delimiter = ',', hide_possible_values = true,
           ignore_case = true, value_parser = word::<JobState>(&["ready", "reserved", "delayed", "buried"]))]
-    pub states: Vec<JobState>,
+    pub(super) states: Vec<JobState>,
 
     /// Only jobs at least this old
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
-    pub older_than: Option<u32>,
+    pub(super) older_than: Option<u32>,
 }
 
 /// How jobs are listed.
-#[derive(Debug, Default, Args)]
-pub(crate) struct JobList {
+#[derive(Debug, Args)]
+pub(super) struct JobList {
     /// `queue` is the order in which workers get them
     #[arg(long, default_value = "queue", ignore_case = true,
           value_parser = word::<JobSort>(&["queue", "id", "age", "priority"]))]
-    pub sort: JobSort,
+    pub(super) sort: JobSort,
 
     /// Maximum number of jobs to list
     #[arg(long, value_name = "N", default_value = "100")]
-    pub limit: usize,
+    pub(super) limit: usize,
 }
 
 /// Which jobs of the tubes a subcommand changes, and whether it asks first.
-#[derive(Debug, Default, Args)]
-pub(crate) struct Choice {
+#[derive(Debug, Args)]
+pub(super) struct Choice {
     #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP)]
-    pub ids: Vec<u64>,
+    pub(super) ids: Vec<u64>,
 
     #[command(flatten)]
-    pub filter: Filter,
+    pub(super) filter: Filter,
 
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new(), help = CONTAINS_HELP)]
-    pub contains: Option<String>,
+    pub(super) contains: Option<String>,
 
     /// Do not ask for confirmation
     #[arg(long, short)]
-    pub yes: bool,
+    pub(super) yes: bool,
 }
 
 impl Filter {
@@ -84,7 +84,7 @@ pub(super) fn pattern(tubes: Option<&TubePattern>) -> String {
 }
 
 /// Reads one of some words, which JSON has, too.
-pub(crate) fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
+pub(super) fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
     words: &'static [&'static str],
 ) -> impl TypedValueParser<Value = T> {
     let read = |word: String| {

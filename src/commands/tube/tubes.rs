@@ -9,28 +9,28 @@ use beanpole_protocol::admin::{PauseRequest, Reply, Request, TubeSort, TubesRequ
 use beanpole_protocol::{TubePattern, parse_seconds};
 
 /// List tubes with their jobs by state, and how long the next job has waited
-#[derive(Debug, Default, Args)]
-pub(crate) struct List {
+#[derive(Debug, Args)]
+pub(super) struct List {
     /// Only tubes that match
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
-    pub tubes: Option<TubePattern>,
+    pub(super) tubes: Option<TubePattern>,
 
     /// Sort order; descending except for `name`
     #[arg(long, default_value = "name", ignore_case = true,
           value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
-    pub sort: TubeSort,
+    pub(super) sort: TubeSort,
 
     /// Maximum number of tubes to list
     #[arg(long, value_name = "N", default_value = "1000")]
-    pub limit: usize,
+    pub(super) limit: usize,
 
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
-    pub after: Option<String>,
+    after: Option<String>,
 }
 
 /// Pause tubes, so that workers get no jobs from them
 #[derive(Debug, Args)]
-pub(crate) struct Pause {
+pub(super) struct Pause {
     /// The tubes; a pattern with `*` pauses only existing ones
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: TubePattern,
@@ -42,7 +42,7 @@ pub(crate) struct Pause {
 
 /// Resume paused tubes
 #[derive(Debug, Args)]
-pub(crate) struct Resume {
+pub(super) struct Resume {
     /// The tubes
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: TubePattern,
@@ -59,20 +59,12 @@ impl List {
 }
 
 impl Pause {
-    pub(crate) fn new(tubes: TubePattern, seconds: Option<u32>) -> Self {
-        Self { tubes, seconds }
-    }
-
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         pause(member, &self.tubes, self.seconds.unwrap_or(u32::MAX)).await
     }
 }
 
 impl Resume {
-    pub(crate) fn new(tubes: TubePattern) -> Self {
-        Self { tubes }
-    }
-
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         pause(member, &self.tubes, 0).await
     }
