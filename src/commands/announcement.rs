@@ -11,16 +11,16 @@ use beanpole_setup::{JoinToken, Role};
 /// With `json`, it is added to that object instead. The `uses` of a fleet are unlimited.
 pub(super) fn announce(
     token: &JoinToken,
-    role: Role,
     (seconds, uses): (u32, Option<u32>),
     json: Option<Value>,
 ) {
+    let role = token.role();
     let flags = match role {
         Role::Member => " --address HOST",
-        _ if token.command() == Role::Agent.command() => " --fail-after 5s",
-        _ => "",
+        Role::Agent => " --fail-after 5s",
+        Role::Admin | Role::Monitor => "",
     };
-    let command = format!("{} {}{flags}", token.command(), shell_word(token.reveal().as_ref()));
+    let command = format!("{} {}{flags}", role.command(), shell_word(token.reveal().as_ref()));
     if let Some(mut json) = json {
         (json["name"], json["token"]) = (token.name().into(), token.reveal().into());
         (json["seconds"], json["uses"]) = (seconds.into(), uses.into());

@@ -57,10 +57,14 @@ impl Arguments {
 
     async fn join(&self, dir: &Path) -> Result<Profile, SetupError> {
         if let Some(access) = self.declared.access()? {
-            return Profile::declare_patiently(dir, &access, false, false).await;
+            return Profile::declare(dir, &access, false, false).await;
         }
         let token = self.token.as_deref().expect("clap requires it without --peers");
-        Profile::join(dir.to_owned(), &JoinToken::read(token, Role::Admin)?.through(&self.server))
-            .await
+        Profile::join(
+            dir.to_owned(),
+            &JoinToken::read(token, Role::Admin)?.through(&self.server),
+            false,
+        )
+        .await
     }
 }

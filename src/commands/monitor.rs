@@ -14,7 +14,7 @@ use super::without_root::confirm_client;
 use crate::http::{LoopbackPort, Scrapes};
 use crate::logging;
 use beanpole_config::{LogFormat, path_parser};
-use beanpole_setup::{JoinToken, Profile, Service, SetupError, replace_private, state_dir};
+use beanpole_setup::{JoinToken, Profile, Role, Service, SetupError, replace_private, state_dir};
 use beanpole_system::disk::read_small_file;
 
 const PORT_DEFAULT: u16 = 11385;
@@ -74,7 +74,7 @@ impl Arguments {
                 "the systemd unit would not get --log-format: remove it, or pass --foreground",
             ));
         }
-        let token = self.join.as_deref().map(JoinToken::read_for_monitor).transpose();
+        let token = self.join.as_deref().map(|it| JoinToken::read(it, Role::Monitor)).transpose();
         let token = token.map_err(setup_failed)?;
         if is_meant_for_unit && token.is_some() {
             confirm_client(Service::MONITOR, &dir).map_err(setup_failed)?;
@@ -99,7 +99,7 @@ impl Arguments {
 
     fn profile(dir: PathBuf, token: Option<&JoinToken>) -> Result<Profile, SetupError> {
         match token {
-            Some(token) => block_on(Profile::join(dir, token)),
+            Some(token) => block_on(Profile::join(dir, token, false)),
             None if Profile::exists(&dir) => Profile::open(dir),
             None => Err(SetupError::Invalid(
                 "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`"

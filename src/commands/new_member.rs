@@ -180,7 +180,7 @@ pub(super) fn invite_members(
             )),
         }
     }
-    announce(&token, Role::Member, (FIRST_SECONDS, Some(FIRST_USES)), json);
+    announce(&token, (FIRST_SECONDS, Some(FIRST_USES)), json);
     Ok(())
 }
 

@@ -141,7 +141,10 @@ async fn more_agents_join_at_once_than_a_member_serves_at_a_time() {
     let local = tokio::task::LocalSet::new();
     for host in 0..48 {
         let (dir, token) = (home.path(&host.to_string()), token.clone());
-        joins.spawn_local_on(async move { Profile::join(dir, &token).await.map(drop) }, &local);
+        joins.spawn_local_on(
+            async move { Profile::join(dir, &token, false).await.map(drop) },
+            &local,
+        );
     }
     local.run_until(joins.join_all()).await.into_iter().for_each(Result::unwrap);
     assert_eq!(hosts(&member).len(), 48);

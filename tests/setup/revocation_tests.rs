@@ -157,7 +157,7 @@ async fn a_certificate_of_the_last_release_does_not_pass_for_a_later_token_of_it
     let dir = bob.path("beanpole/profiles/default");
     let request = signing_request(&fs::read_to_string(dir.join("client.key")).unwrap()).unwrap();
     for name in ["bob", "revoked"] {
-        let unmarked = issuer.client_certificate(name, &request).unwrap();
+        let unmarked = issuer.token_certificate(name, None, &request).unwrap();
         fs::write(dir.join("client.pem"), unmarked).unwrap();
         assert_eq!(http_status(&profile(&bob), &member, "/metrics").await, "403", "{name}");
     }

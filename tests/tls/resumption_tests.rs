@@ -22,7 +22,8 @@ fn a_client_that_keeps_resuming_is_refused_when_its_certificate_has_expired() {
     let [ca, ca_key] = ["authority.pem", "authority.key"].map(|it| fs::read_to_string(path(it)));
     let issuer = Issuer::new(ca.unwrap(), ca_key.unwrap(), Duration::from_secs(4)).unwrap();
     let key = new_key();
-    let certificate = issuer.client_certificate("app", &signing_request(&key).unwrap()).unwrap();
+    let certificate =
+        issuer.token_certificate("app", None, &signing_request(&key).unwrap()).unwrap();
     fs::write(path("app.pem"), certificate + &key).unwrap();
     fs::write(path("commands"), "list-tubes\r\nquit\r\n").unwrap();
     let is_served = |options: &str| {

@@ -261,7 +261,7 @@ impl Arguments {
     ) -> Result<(), AgentError> {
         let before = FailAfter::saved_in(dir).ok();
         let replaced = Profile::open(dir.to_owned()).ok();
-        let profile = block_on(Profile::join_or_move(dir.to_owned(), token, self.force))?;
+        let profile = block_on(Profile::join(dir.to_owned(), token, self.force))?;
         warn_if_replaced(replaced, &profile, "this agent's access", "invite this host again");
         self.fail_after.map(|it| it.save_in(dir)).transpose()?;
         let warning = reach::probe(&profile)?;
@@ -356,10 +356,10 @@ impl Arguments {
             Source::Flags => return Ok(None),
             Source::Saved(dir) => Profile::open(dir.clone())?,
             Source::Declared(dir, access) => {
-                Profile::declare_patiently(dir, access, true, self.force).await?
+                Profile::declare(dir, access, true, self.force).await?
             }
             Source::Token(dir, token) => {
-                let profile = Profile::join_or_move(dir.clone(), token, self.force).await?;
+                let profile = Profile::join(dir.clone(), token, self.force).await?;
                 if let Some(Err(error)) = self.fail_after.map(|it| it.save_in(dir)) {
                     tracing::warn!(target: "beanpole", %error, "--fail-after is not saved, so pass it at each start");
                 }

@@ -73,16 +73,22 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
         self.check().map_err(usage)?;
-        if let Some(name) = self.monitor {
-            let (target, terms) = (connection.target()?, (self.expires, self.uses));
-            return invite_monitor(name, terms, &target, connection.json).map_err(setup_failed);
-        }
         self.invite(&connection.target()?, connection.json).map_err(setup_failed)
     }
 
     fn invite(self, target: &Target, is_json: bool) -> Result<(), SetupError> {
-        let Self { agent, mut allow, admin, backup, read_only, fleet, idle, expires, uses, .. } =
-            self;
+        let Self {
+            agent,
+            mut allow,
+            admin,
+            monitor,
+            backup,
+            read_only,
+            fleet,
+            idle,
+            expires,
+            uses,
+        } = self;
         let (role, client) = match (agent, admin) {
             (Some(name), _) => (Role::Agent, Some((name, allow))),
             (None, Some(name)) if read_only || !allow.is_empty() => {
@@ -95,21 +101,23 @@ impl Arguments {
             (None, Some(name)) => {
                 (Role::Admin, Some((name, ADMIN_PERMISSIONS.map(str::to_owned).to_vec())))
             }
-            (None, None) => match backup {
-                Some(name) => (Role::Admin, Some((name, vec![BACKUP.to_owned()]))),
-                None => (Role::Member, None),
+            (None, None) => match (backup, monitor) {
+                (Some(name), _) => (Role::Admin, Some((name, vec![BACKUP.to_owned()]))),
+                (None, Some(name)) => (Role::Monitor, Some((name, vec!["metrics".to_owned()]))),
+                (None, None) => (Role::Member, None),
             },
         };
         let mut invitation = NewInvitation::new(role, client.clone(), expires, uses);
         if fleet {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
         }
-        let token = invitation.token(request(target, &invitation)?)?;
+        let token = invitation.token(block_on(target.member().ask(&invitation.request()))?)?;
         client.iter().for_each(|(_, allow)| note_missing_put(allow));
-        if let Some((name, allow)) = client.filter(|_| fleet || uses > 1) {
+        if let Some((name, allow)) = client.filter(|_| role != Role::Monitor && (fleet || uses > 1))
+        {
             warn_of_earlier_hosts(target, &name, allow);
         }
-        announce(&token, role, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
+        announce(&token, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
         Ok(())
     }
 
@@ -139,42 +147,6 @@ impl Arguments {
         ];
         faults.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, why)| Err(why))
     }
-}
-
-fn invite_monitor(
-    name: String,
-    (seconds, uses): (u32, u32),
-    target: &Target,
-    is_json: bool,
-) -> Result<(), SetupError> {
-    let client = Some((name, vec!["metrics".to_owned()]));
-    let invitation = NewInvitation::new(Role::Agent, client, seconds, uses).for_monitor();
-    let reply = request(target, &invitation)?;
-    announce(
-        &invitation.token(reply)?,
-        Role::Agent,
-        (seconds, Some(uses)),
-        is_json.then(|| json!({})),
-    );
-    Ok(())
-}
-
-/// 0.3.0 would refuse a permission that the user has not typed.
-fn request(target: &Target, invitation: &NewInvitation) -> Result<Reply, SetupError> {
-    let is_new = |reason: &str| {
-        ["metrics", INSPECT].iter().any(|it| reason.contains(&format!("invalid permission `{it}`")))
-    };
-    Ok(match block_on(target.member().ask(&invitation.request()))? {
-        Reply::Refused { reason, .. } if is_new(&reason) => Reply::refused(
-            "this invitation needs members of version 0.4.0 or later: upgrade all of them",
-        ),
-        Reply::Refused { reason, .. } if reason.contains("invalid permission `backup`") => {
-            Reply::refused(
-                "a backup host needs level 5: upgrade all members, and run `beanpole cluster finish-upgrade`",
-            )
-        }
-        reply => reply,
-    })
 }
 
 /// Says so if hosts that have joined as `name` have other permissions than this invitation.

@@ -143,16 +143,8 @@ impl Issuer {
         Ok(self.chain(&signed.map_err(failed("cannot sign the certificate"))?))
     }
 
-    /// A certificate that only a client can use. Nothing but the public key is taken from the request.
-    ///
-    /// # Errors
-    ///
-    /// The request is invalid.
-    pub fn client_certificate(&self, name: &str, request: &str) -> Result<String, IssueError> {
-        self.token_certificate(name, None, request)
-    }
-
-    /// Like [`Self::client_certificate`], but members accept it only while the token `name` has this hash.
+    /// A certificate that only a client can use. Nothing but the public key is taken from the request. With a `hash`,
+    /// members accept it only while the token `name` has that.
     ///
     /// # Errors
     ///

@@ -20,7 +20,7 @@ pub fn fate(id: u64, page: &FinishedPage) -> Vec<String> {
 }
 
 /// What the records of one job say, the oldest first.
-pub fn stories(page: &FinishedPage) -> Vec<String> {
+pub(crate) fn stories(page: &FinishedPage) -> Vec<String> {
     page.jobs.iter().rev().flat_map(|job| story(job, page.now)).collect()
 }
 

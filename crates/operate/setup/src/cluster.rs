@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::error::SetupError;
 use super::files::Directory;
 use super::retries::{Patience, if_unanswered};
-use super::token::{JoinToken, Secret};
+use super::token::{JoinToken, Role, Secret};
 use super::trust::Lineage;
 use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas, survey};
 use beanpole_admin::{HEAD_START, Race};
@@ -181,7 +181,7 @@ async fn pinned_or_current_ca(
     }
     let former = fetch_former_cas(address).await.unwrap_or_default();
     match certificates(&former).find(|ca| fingerprint(ca) == token.ca) {
-        Some(_) if token.is_for_member() => Err(SetupError::Refused(
+        Some(_) if token.role() == Role::Member => Err(SetupError::Refused(
             "`beanpole cluster rotate` has cancelled this join token: when it has finished, ask for a new one with \
              `beanpole cluster invite` on a member"
                 .to_owned(),

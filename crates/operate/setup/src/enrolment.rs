@@ -169,7 +169,7 @@ pub(crate) async fn enrol(
 
 /// Only agents join again by themselves.
 pub(crate) fn save_join_token(dir: &Directory, token: &JoinToken) -> Result<(), SetupError> {
-    match token.command() == Role::Agent.command() {
+    match token.role() == Role::Agent {
         true => dir.write(JOIN_TOKEN, &token.reveal()),
         false => Ok(()),
     }

@@ -130,26 +130,17 @@ impl Profile {
     }
 
     /// Creates a profile with a join token. If `dir` has one from the same token, that is used, also while
-    /// no member answers.
+    /// no member answers. If `is_forced`, an agent also leaves a running cluster for an unrelated one.
     ///
     /// # Errors
     ///
     /// The token is refused, and nothing has changed; or a file cannot be written.
-    pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
-        Self::join_or_move(dir, token, false).await
-    }
-
-    /// Like [`Self::join`]. If `is_forced`, an agent also leaves a running cluster for an unrelated one.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::join`].
-    pub async fn join_or_move(
+    pub async fn join(
         dir: PathBuf,
         token: &JoinToken,
         is_forced: bool,
     ) -> Result<Self, SetupError> {
-        let leaving = Leaving::of(token.command() == Role::Agent.command(), is_forced);
+        let leaving = Leaving::of(token.role() == Role::Agent, is_forced);
         let _alone = match (!Self::exists(&dir)).then(|| DirectoryLock::take(&dir)).transpose() {
             // A running agent holds a shared lock, also after its directory was emptied.
             Err(_) if lock_dir(&dir, FlockOperation::NonBlockingLockShared).is_ok() => None,
@@ -163,26 +154,13 @@ impl Profile {
             .await
     }
 
-    /// Creates a profile with a declared secret. If `dir` has one from such a secret and no member answers, an agent
-    /// may `reuse` it.
+    /// Creates a profile with a declared secret, with retries. If `dir` has one from such a secret and no member
+    /// answers, an agent uses that. `is_forced` is as for [`Self::join`].
     ///
     /// # Errors
     ///
     /// No member accepts the secret, or a file cannot be written.
     pub async fn declare(
-        dir: PathBuf,
-        access: &DeclaredAccess,
-        reuse: bool,
-    ) -> Result<Self, SetupError> {
-        Self::declare_once(Directory(dir), access, Leaving::of(reuse, false)).await
-    }
-
-    /// Like [`Self::declare`], with retries. `is_forced` is as for [`Self::join_or_move`].
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::declare`].
-    pub async fn declare_patiently(
         dir: &Path,
         access: &DeclaredAccess,
         is_agent: bool,

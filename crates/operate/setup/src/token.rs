@@ -35,43 +35,29 @@ pub enum Role {
     Agent,
     /// An operator.
     Admin,
-}
-
-/// All roles of join tokens. The exported [`Role`] is exhaustive, so it cannot gain one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    Role(Role),
+    /// A host that only reads metrics.
     Monitor,
 }
 
-impl Purpose {
-    const ALL: [Self; 4] =
-        [Self::Role(Role::Member), Self::Role(Role::Agent), Self::Role(Role::Admin), Self::Monitor];
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::Role(Role::Member) => "member",
-            Self::Role(Role::Agent) => "agent",
-            Self::Role(Role::Admin) => "admin",
-            Self::Monitor => "monitor",
-        }
-    }
-
-    fn command(self) -> &'static str {
-        match self {
-            Self::Role(role) => role.command(),
-            Self::Monitor => "beanpole monitor --join",
-        }
-    }
-}
-
 impl Role {
+    const ALL: [Self; 4] = [Self::Member, Self::Agent, Self::Admin, Self::Monitor];
+
     /// The command that takes a token of this role.
     pub fn command(self) -> &'static str {
         match self {
             Self::Member => "beanpole join",
             Self::Agent => "beanpole agent --join",
             Self::Admin => "beanpole login",
+            Self::Monitor => "beanpole monitor --join",
+        }
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Agent => "agent",
+            Self::Admin => "admin",
+            Self::Monitor => "monitor",
         }
     }
 }
@@ -108,7 +94,7 @@ impl fmt::Debug for Secret {
 /// An invitation that the cluster has not stored yet.
 #[derive(Clone, Debug)]
 pub struct NewInvitation {
-    role: Purpose,
+    role: Role,
     id: String,
     secret: Secret,
     invitation: Invitation,
@@ -125,7 +111,7 @@ impl NewInvitation {
         let (issuer, is_renewable) = (None, false);
         let invitation =
             Invitation { name, hash, client, allow, seconds, uses, issuer, is_renewable };
-        Self { role: Purpose::Role(role), id, secret, invitation, idle_seconds: None }
+        Self { role, id, secret, invitation, idle_seconds: None }
     }
 
     /// Makes it the invitation of a fleet, or the renewal of that. Any number of hosts can use it, and the token of
@@ -140,12 +126,6 @@ impl NewInvitation {
         let mut renewable = self.clone();
         renewable.invitation.is_renewable = true;
         renewable
-    }
-
-    /// Turns an invitation for clients into one for `beanpole monitor`.
-    #[must_use]
-    pub fn for_monitor(self) -> Self {
-        Self { role: Purpose::Monitor, ..self }
     }
 
     /// The request that stores it. It can be repeated.
@@ -217,7 +197,7 @@ fn name_of(id: &str) -> String {
 /// Everything that a host needs to find a cluster, to verify it, and to prove that it is invited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    role: Purpose,
+    role: Role,
     /// The hash of the CA certificate.
     pub(crate) ca: String,
     id: String,
@@ -238,19 +218,6 @@ impl JoinToken {
     ///
     /// It is no such token. The message never repeats the argument, which may be a damaged secret.
     pub fn read(argument: &str, role: Role) -> Result<Self, SetupError> {
-        Self::read_for(argument, Purpose::Role(role))
-    }
-
-    /// Like [`Self::read`], for `beanpole monitor`.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::read`].
-    pub fn read_for_monitor(argument: &str) -> Result<Self, SetupError> {
-        Self::read_for(argument, Purpose::Monitor)
-    }
-
-    fn read_for(argument: &str, role: Purpose) -> Result<Self, SetupError> {
         let text = read_argument(argument, argument.contains(PREFIX) && argument.contains('@'));
         let invalid = "invalid join token: expected the whole token that `beanpole cluster invite` has printed, \
                        a readable file that contains it, or - for standard input";
@@ -268,7 +235,7 @@ impl JoinToken {
     fn parse(word: &str) -> Option<Self> {
         let (front, addresses) = word.strip_prefix(PREFIX)?.split_once('@')?;
         let [role, ca, id, secret] = front.split('-').collect::<Vec<_>>().try_into().ok()?;
-        let role = Purpose::ALL.into_iter().find(|it| it.word() == role)?;
+        let role = Role::ALL.into_iter().find(|it| it.word() == role)?;
         let is_hex = |(text, digits): (&str, usize)| {
             text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
@@ -295,16 +262,12 @@ impl JoinToken {
 
     /// Whether it is for an agent or a monitor, which join unattended.
     pub(crate) fn is_for_service(&self) -> bool {
-        matches!(self.role, Purpose::Role(Role::Agent) | Purpose::Monitor)
+        matches!(self.role, Role::Agent | Role::Monitor)
     }
 
-    pub(crate) fn is_for_member(&self) -> bool {
-        self.role == Purpose::Role(Role::Member)
-    }
-
-    /// The command that takes it.
-    pub fn command(&self) -> &'static str {
-        self.role.command()
+    /// What a host becomes with it.
+    pub fn role(&self) -> Role {
+        self.role
     }
 
     /// The token as text, with its secret.
