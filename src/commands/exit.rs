@@ -9,7 +9,6 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use beanpole_admin::RequestError;
-use beanpole_admin::membership::ADDRESS_ADVICE;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
 use beanpole_system::disk::{is_full, is_shortage};
@@ -72,7 +71,7 @@ pub(super) fn setup_status(error: &SetupError) -> u8 {
     match error {
         SetupError::Invalid(_) => EXIT_USAGE,
         SetupError::Unanswered(_) => EXIT_NOBODY,
-        SetupError::Refused(why) if why.ends_with(ADDRESS_ADVICE) => EXIT_ADDRESS,
+        SetupError::AddressInUse(_) => EXIT_ADDRESS,
         _ => EXIT_FAILED,
     }
 }
@@ -146,7 +145,7 @@ pub(super) fn data_dir_status(error: &(dyn Error + 'static)) -> u8 {
 }
 
 /// Whether a file could not be read or written because its disk has failed, so that the units should try again. The
-/// released errors about settings and keys keep their cause only as text.
+/// errors about settings and keys keep their cause only as text.
 fn is_disk_failure(error: &impl Display) -> bool {
     error.to_string().contains(&io::Error::from(Errno::IO).to_string())
 }

@@ -2,9 +2,6 @@
 
 use beanpole_protocol::admin::{ClusterStatus, Contact, MemberStatus, Role, Setup};
 
-/// Ends the refusal of an address that is in use, which has an exit code of its own.
-pub const ADDRESS_ADVICE: &str = "pass this host's own --address, or another --port";
-
 /// Why `member` should be neither removed nor replaced, unless the operator insists.
 pub fn obstacle_to_removal(status: &ClusterStatus, member: u64) -> Option<String> {
     let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
@@ -23,19 +20,23 @@ pub fn obstacle_to_removal(status: &ClusterStatus, member: u64) -> Option<String
     ))
 }
 
-/// Why an empty host should not join at `address`, in the place of `replaced`.
-pub fn obstacle_to_join(
-    status: &ClusterStatus,
-    address: &str,
-    replaced: Option<u64>,
-    is_forced: bool,
-) -> Option<String> {
+/// Why an empty host should not join at `address`.
+pub fn obstacle_to_address(status: &ClusterStatus, address: &str) -> Option<String> {
     // Only a leader knows who is running.
     status.leader?;
-    if let Some(it) = status.members.iter().find(|it| it.address == address && is_up(it)) {
-        return Some(format!("member {} is running at {address}: {ADDRESS_ADVICE}", it.id));
-    }
-    let member = replaced?;
+    let id = status.members.iter().find(|it| it.address == address && is_up(it))?.id;
+    Some(format!(
+        "member {id} is running at {address}: pass this host's own --address, or another --port"
+    ))
+}
+
+/// Why an empty host should not join in the place of `member`.
+pub fn obstacle_to_replacement(
+    status: &ClusterStatus,
+    member: u64,
+    is_forced: bool,
+) -> Option<String> {
+    status.leader?;
     if status.members.iter().all(|it| it.id != member) {
         return Some(format!(
             "there is no member {member}: check the id with `beanpole cluster status`, or leave out --replace"

@@ -16,6 +16,17 @@ pub enum SetupError {
     /// The cluster, or the state of this host, does not allow it.
     #[error("{0}")]
     Refused(String),
+    /// A running member has the address with which this host would join.
+    #[error("{0}")]
+    AddressInUse(String),
+    /// The server that has just been started does not come up.
+    #[error("cannot reach the server of {}: it is not ready after a minute: see {log}", dir.display())]
+    NotReady {
+        /// Its data directory.
+        dir: PathBuf,
+        /// Where its log is.
+        log: &'static str,
+    },
     /// No member answers.
     #[error(transparent)]
     Unanswered(#[from] AskError),

@@ -210,10 +210,5 @@ async fn status(
 ) -> Result<ClusterStatus, SetupError> {
     let status = status_when(&layout.data_dir, || Ok::<_, AskError>(()), is_so).await?;
     let log = if layout.is_service { "`journalctl -u beanpole`" } else { "its log above" };
-    let source = std::io::Error::other(format!("it is not ready after a minute: see {log}"));
-    status.ok_or(SetupError::File {
-        what: "reach the server of",
-        path: layout.data_dir.clone(),
-        source,
-    })
+    status.ok_or_else(|| SetupError::NotReady { dir: layout.data_dir.clone(), log })
 }

@@ -150,7 +150,10 @@ impl HostLock {
         let if_unsettled = |status: &Option<ClusterStatus>| {
             certain = status.clone().filter(is_certain).or(certain.take());
             let is_in_doubt = certain.is_none() && replaced.is_some() && !is_forced;
-            let is_refused = matches!(judge(certain.clone()), Err(Refusal::Members(_)));
+            let is_refused = matches!(
+                judge(certain.clone()),
+                Err(Refusal::AddressInUse(_) | Refusal::Replacement(_))
+            );
             (is_in_doubt || is_refused).then(String::new)
         };
         let last = Patience::DETECTION.retry(if_unsettled, || cluster.members()).await;

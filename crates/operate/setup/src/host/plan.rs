@@ -7,8 +7,9 @@ use super::refusal::Refusal;
 use super::state::{CREATE, Config, Credentials, HostState, JOIN, Mark, Queue, Server, WITH_KEYS};
 use crate::configuration::{MemberAddress, base_port};
 use crate::trust::{Lineage, Relation, compare, compare_keys};
-use beanpole_admin::membership;
+use beanpole_admin::membership::{obstacle_to_address, obstacle_to_replacement};
 use beanpole_declared::Fate;
+use beanpole_protocol::admin::ClusterStatus;
 use beanpole_tls::certificate_host;
 
 type Planned<T = Decision> = Result<T, Refusal>;
@@ -102,10 +103,10 @@ fn join(intent: &Join, state: &HostState, offered: &Offered) -> Planned {
         state.queue != Queue::None && state.server != Server::Stopped,
         Refusal::ServerRunning,
     )?;
-    let obstacle = |status| {
-        membership::obstacle_to_join(status, &address.member(), intent.replaced, offered.is_forced)
-    };
-    offered.status.as_ref().and_then(obstacle).map_or(Ok(()), |why| Err(Refusal::Members(why)))?;
+    offered
+        .status
+        .iter()
+        .try_for_each(|status| require_place(intent, status, offered.is_forced))?;
     let joined = write(Mark::Invitation, invitation);
     let mut steps = vec![Step::Redeem {
         has_other_data: state.queue != Queue::None
@@ -130,6 +131,15 @@ fn join(intent: &Join, state: &HostState, offered: &Offered) -> Planned {
         steps.extend([joined, Step::Certify, Step::Commit, Step::Configure]);
     }
     Ok(decision(steps, must_start))
+}
+
+/// Refuses an address, or a member to replace, that is probably a mistake.
+fn require_place(intent: &Join, status: &ClusterStatus, is_forced: bool) -> Planned<()> {
+    if let Some(why) = obstacle_to_address(status, &intent.address.member()) {
+        return Err(Refusal::AddressInUse(why));
+    }
+    let obstacle = intent.replaced.and_then(|it| obstacle_to_replacement(status, it, is_forced));
+    obstacle.map_or(Ok(()), |why| Err(Refusal::Replacement(why)))
 }
 
 fn has_left(invitation: &str, state: &HostState) -> bool {

@@ -24,7 +24,8 @@ pub(super) enum Refusal {
         is_declared: bool,
     },
     /// The cluster's members rule out this join, for the given reason.
-    Members(String),
+    AddressInUse(String),
+    Replacement(String),
     ServerRunning,
     InPlaceOfUnit,
     Manual(String),
@@ -62,6 +63,7 @@ impl Refusal {
             | Self::NoConfig(_)
             | Self::Created
             | Self::Moved => SetupError::Invalid(text),
+            Self::AddressInUse(_) => SetupError::AddressInUse(text),
             _ => SetupError::Refused(text),
         }
     }
@@ -92,7 +94,7 @@ impl Refusal {
                  keys, and would take its agents when started as a member. Replace a damaged member instead, as \
                  `beanpole cluster status` explains. To make the copy anyway, pass --force"
             ),
-            Self::Members(why) => why.clone(),
+            Self::AddressInUse(why) | Self::Replacement(why) => why.clone(),
             Self::ServerRunning => format!(
                 "{dir} is in use, because a server is running in it: stop it{}, and repeat this command. Before a \
                  recovery, check `beanpole cluster status`, because a cluster that is serving needs none",
