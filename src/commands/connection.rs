@@ -202,7 +202,7 @@ impl RemoteArguments {
         }
     }
 
-    /// Warns that these flags have no effect, for the reason `why`. Earlier releases accepted them, so it is no error.
+    /// Warns that these flags have no effect, for the reason `why`. Scripts may pass them, so it is no error.
     pub(super) fn warn_if_given(&self, why: &str) {
         let flags = [
             ("--server", !self.server.is_empty()),

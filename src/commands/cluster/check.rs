@@ -4,13 +4,12 @@ use clap::Args;
 
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
-use beanpole_admin::is_unsupported;
 use beanpole_protocol::admin::{Reply, Request};
 
 /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// Also exit with 1 if an agent reaches no other member (members before 0.6.0 cannot tell)
+    /// Also exit with 1 if an agent reaches no other member
     #[arg(long)]
     agents: bool,
 }
@@ -27,9 +26,6 @@ impl Arguments {
                 (!self.agents, format!("; but {agents} would be left without a member"))
             }
             _ if !self.agents => (true, String::new()),
-            Ok(reply) if is_unsupported(&reply) => {
-                (true, "; this member is older than 0.6.0 and cannot check its agents".to_owned())
-            }
             other => return exchange.show(&other?),
         };
         exchange.show(&Reply::Check { can_stop, reason: reason + &remark })

@@ -228,7 +228,7 @@ fn laggards(status: &RotationStatus) -> String {
         let unnamed = status.hosts_behind_count.saturating_sub(status.hosts_behind.len());
         let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
         text += &format!(
-            "These hosts have not followed yet: {}{more}.\nEach follows when it next connects, from version 0.4.0. \
+            "These hosts have not followed yet: {}{more}.\nEach follows when it next connects. \
              Until then it also trusts the old CA. Revoke those that are gone.\n",
             status.hosts_behind.join(", ")
         );

@@ -111,12 +111,6 @@ impl Arguments {
         file::append(path, &line, print).map_err(|error| {
             io::Error::other(format!("cannot add the token to {shown}: {error}"))
         })?;
-        let note = match self.allow.iter().any(|it| it.eq_ignore_ascii_case("backup")) {
-            true => {
-                ". Members before 0.5.0 do not start with the permission backup, so remove the line before a downgrade"
-            }
-            false => "",
-        };
-        Ok(format!("Added the token to {shown}: copy this file to every member{note}"))
+        Ok(format!("Added the token to {shown}: copy this file to every member"))
     }
 }

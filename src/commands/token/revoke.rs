@@ -12,7 +12,7 @@ use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::Step;
 use beanpole_admin::clients::last_contact;
 use beanpole_admin::table::{shown, span};
-use beanpole_admin::{AtMember, Client, is_unsupported};
+use beanpole_admin::{AtMember, Client};
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientStatus, ClientsPage, Reply, Request, Revocation,
 };
@@ -50,23 +50,17 @@ impl Arguments {
         // This must not hold up an urgent revocation.
         let seen = timeout(USE_LIMIT, Client(member).clients()).await.ok().and_then(Result::ok);
         let request = AccessRequest::Retire { name: name.clone(), all };
-        let reply = match member.ask(&Request::Access(request)).await? {
-            Reply::Access(AccessReply::Revoked(report)) => {
-                let mut json = json!(report);
-                (json["reply"], json["text"]) = ("done".into(), format!("revoked {name}").into());
-                let mut seen = seen.unwrap_or_default();
-                seen.clients.retain(|it| report.revoked.contains(&it.name));
-                json["clients"] = json!(seen.clients);
-                let text =
-                    |_: &_| shown(&Reply::Done { text: described(&name, &report) + &uses(&seen) });
-                return print(&json, is_json, text, &mut stdout()).map(|()| true);
-            }
-            reply if !all && is_unsupported(&reply) => {
-                member.ask(&Request::Access(AccessRequest::Revoke { name })).await?
-            }
-            reply => reply,
+        let report = match member.ask(&Request::Access(request)).await? {
+            Reply::Access(AccessReply::Revoked(report)) => report,
+            reply => return show(&reply, is_json, shown, &mut stdout()),
         };
-        show(&reply, is_json, shown, &mut stdout())
+        let mut json = json!(report);
+        (json["reply"], json["text"]) = ("done".into(), format!("revoked {name}").into());
+        let mut seen = seen.unwrap_or_default();
+        seen.clients.retain(|it| report.revoked.contains(&it.name));
+        json["clients"] = json!(seen.clients);
+        let text = |_: &_| shown(&Reply::Done { text: described(&name, &report) + &uses(&seen) });
+        print(&json, is_json, text, &mut stdout()).map(|()| true)
     }
 }
 

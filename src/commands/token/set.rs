@@ -11,8 +11,8 @@ use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, say, say_now};
 use crate::commands::values::{is_yes, read_right};
+use beanpole_admin::AtMember;
 use beanpole_admin::table::shown;
-use beanpole_admin::{AtMember, is_unsupported};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply, Request};
 
 const OPEN_NOTE: &str = " (these invitations keep their permissions, and a client that knows one can join again: revoke \
@@ -87,23 +87,11 @@ impl Arguments {
         is_dry_run: bool,
     ) -> Result<Result<PermissionsReport, Reply>, CommandError> {
         let (name, allow, all) = (self.name.clone(), self.allow.clone(), self.all);
-        Ok(
-            match member
-                .ask(&Request::Access(AccessRequest::SetPermissions {
-                    name,
-                    allow,
-                    all,
-                    is_dry_run,
-                }))
-                .await?
-            {
-                Reply::Access(AccessReply::PermissionsSet(report)) => Ok(report),
-                reply if is_unsupported(&reply) => Err(Reply::refused(
-                    "`token set` needs members of version 0.5.0 or later: upgrade all of them",
-                )),
-                reply => Err(reply),
-            },
-        )
+        let request = AccessRequest::SetPermissions { name, allow, all, is_dry_run };
+        Ok(match member.ask(&Request::Access(request)).await? {
+            Reply::Access(AccessReply::PermissionsSet(report)) => Ok(report),
+            reply => Err(reply),
+        })
     }
 
     fn described(&self, report: &PermissionsReport, is_plan: bool) -> String {

@@ -85,7 +85,6 @@ pub(super) struct Retry {
 impl Failed {
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         let failed = selection(self.tubes.as_ref(), self.reason);
-        // Also before a listing: 0.2.0 refuses this request, but would ignore `failed` and list all jobs.
         let summary = member.client.failed(failed.clone()).await?;
         if summary.jobs == 0 {
             say(&format!(

@@ -50,10 +50,8 @@ impl Member {
 /// Says that a listing is incomplete, if it is.
 pub(super) fn tell_of_more(next: Option<&str>, limit: usize) {
     let Some(next) = next else { return };
-    // A member before 0.3.0 has no cursor for a part of a page.
-    let cursor = match next {
-        "" => String::new(),
-        next => format!(", or continue with --after {}", shell_word(next.as_ref())),
-    };
-    say(&format!("only the first {limit} are shown: see --limit{cursor}\n"));
+    let cursor = shell_word(next.as_ref());
+    say(&format!(
+        "only the first {limit} are shown: see --limit, or continue with --after {cursor}\n"
+    ));
 }

@@ -176,7 +176,7 @@ async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern
     };
     let mut schedules = Vec::new();
     if rules.iter().any(|rules| rules.values.contains_key("schedule")) {
-        // A server of 0.2.0 refuses this, and a change of rules has succeeded all the same.
+        // A change of rules has succeeded even if this fails.
         schedules = member.client.schedules().await.unwrap_or_default();
         schedules.retain(|schedule| rules.iter().any(|rules| rules.pattern == schedule.tube));
     }

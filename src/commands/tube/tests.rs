@@ -99,15 +99,13 @@ impl Fake {
 
     fn answer(&self, request: Request) -> Reply {
         match request {
-            Request::Tubes(TubesRequest { after, .. })
-            | Request::PooledTubes { request: TubesRequest { after, .. }, .. } => {
-                let (tubes, is_first) = (self.tubes(), after.is_none());
-                let tubes = if is_first { tubes[..PAGE].to_vec() } else { tubes[PAGE..].to_vec() };
-                Reply::Tubes(TubesPage {
-                    tubes,
-                    matching: 3,
-                    next: is_first.then(|| "odd".to_owned()),
-                })
+            Request::Tubes(request) | Request::PooledTubes { request, .. } => {
+                let mut tubes = self.tubes();
+                tubes.retain(|it| request.after.as_ref().is_none_or(|after| it.name > *after));
+                let length = request.limit.map_or(PAGE, |limit| limit.get().min(PAGE));
+                let next = (tubes.len() > length).then(|| tubes[length - 1].name.clone());
+                tubes.truncate(length);
+                Reply::Tubes(TubesPage { tubes, matching: 3, next })
             }
             Request::Jobs(JobsRequest { selection, after, .. }) => {
                 let (jobs, next) = self.page(&selection, after.as_ref());
@@ -207,8 +205,7 @@ sms   0      0         0        0       0         -     -      -      -     -
     let member = Member::start();
     assert_eq!(member.command(&["list"]), (true, expected.to_owned()));
     let (_, json) = member.command(&["list", "--json", "--limit", "1"]);
-    // Like 0.2.0, this member ignores the limit. Its cursor would skip `odd`.
-    assert!(json.contains("\"matching\":3,\"next\":\"\"") && !json.contains("sms"), "{json}");
+    assert!(json.contains("\"matching\":3,\"next\":\"mail\"") && !json.contains("odd"), "{json}");
 }
 
 #[test]
@@ -282,7 +279,7 @@ fn what_is_typed_is_what_is_asked() {
         (&["pause", "m*", "--for", "1h"], r#"{"do":"pause","tubes":"m*","seconds":3600}"#),
         (&["pause", "m*"], r#"{"do":"pause","tubes":"m*","seconds":4294967295}"#),
         (&["resume", "m*"], r#"{"do":"pause","tubes":"m*","seconds":0}"#),
-        // The leader may run 0.2.0, which only knows these spellings.
+        // The log stores only these spellings.
         (
             &["set", "m", "dead_letter=d", "expire=1.5h", "schedule=@daily"],
             r#"{"do":"change-rules","pattern":"m","values":{"expire":"90m","failed_to":"d","schedule":"0 0 * * *"}}"#,

@@ -12,10 +12,9 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientKey, ClientsPage, ClusterStatus, FailedSelection,
     FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails, JobRequest,
     JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply,
-    MetricsRequest, MetricsSummary, PHASE_NO_MAJORITY, PHASE_REPLAYING, PatternRules, PauseRequest,
-    PoolView, Problem, PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request,
-    RulesChange, ScheduleStatus, Series, Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest,
-    WorkersPage,
+    MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest,
+    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series,
+    Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// How every release begins its refusal to show a job that is not in the queue.
@@ -221,18 +220,15 @@ impl<T: Transport> Client<T> {
     /// off still calls itself serving, and one that is current afterwards may not have been before.
     pub async fn may_be_stale(&self) -> bool {
         match self.0.send(Request::Confirm).await {
-            Ok(Reply::Confirmation { is_current }) => return !is_current,
-            Ok(_) => {}
-            Err(_) => return true,
+            Ok(Reply::Confirmation { is_current }) => !is_current,
+            // Any other refusal also meets the next request, which then has no answer to doubt.
+            Ok(refusal) => is_unsupported(&refusal),
+            Err(_) => true,
         }
-        // A member before 0.6.0 can only tell its phase.
-        self.status()
-            .await
-            .is_ok_and(|it| [PHASE_NO_MAJORITY, PHASE_REPLAYING].contains(&it.phase.as_str()))
     }
 
-    /// The status with its problems, for a view that is refreshed often. Only a member before 0.6.0 has to test its
-    /// links for that.
+    /// The status with its problems, for a view that is refreshed often. A member that repairs its files at its start
+    /// reports them only on request.
     pub async fn status_with_problems(&self) -> Result<ClusterStatus, T::Error> {
         let mut status = self.status().await?;
         if status.problems.is_none() {
@@ -252,17 +248,18 @@ impl<T: Transport> Client<T> {
         Ok(page)
     }
 
-    /// One page of tubes, with this view of the pools. A member before 0.4.0 has no pools, and lists its tubes.
+    /// One page of tubes, with this view of the pools.
     pub async fn pooled_tubes(
         &self,
         request: TubesRequest,
         view: Option<PoolView>,
     ) -> Result<TubesPage, T::Error> {
-        let Some(view) = view else { return self.tubes(request).await };
-        match self.0.send(Request::PooledTubes { request: request.clone(), view }).await? {
+        let request = match view {
+            Some(view) => Request::PooledTubes { request, view },
+            None => Request::Tubes(request),
+        };
+        match self.ask(request).await? {
             Reply::Tubes(page) => Ok(page),
-            reply if is_unsupported(&reply) => self.tubes(request).await,
-            Reply::Refused { reason, .. } => Err(Refused(reason).into()),
             _ => Err(unexpected().into()),
         }
     }
@@ -308,7 +305,6 @@ impl<T: Transport> Client<T> {
             request.after.clone_from(&page.next);
             all.next = page.next;
             if all.next.is_none() || all.tubes.len() >= limit {
-                cut(&mut all.tubes, &mut all.next, limit);
                 return Ok(all);
             }
         }
@@ -331,7 +327,6 @@ impl<T: Transport> Client<T> {
             request.after.clone_from(&page.next);
             all.next = page.next;
             if all.next.is_none() || all.jobs.len() >= limit {
-                cut(&mut all.jobs, &mut all.next, limit);
                 return Ok(all);
             }
             progress(all.looked_at);
@@ -370,41 +365,5 @@ impl<T: Transport> Client<T> {
             }
             details.body.0.extend(piece);
         }
-    }
-}
-
-/// Shortens the list of a member that has ignored the limit. Its cursor would skip items, so `next` becomes empty.
-fn cut<I>(items: &mut Vec<I>, next: &mut Option<String>, limit: usize) {
-    if items.len() > limit {
-        items.truncate(limit);
-        *next = Some(String::new());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ask::reply_in;
-
-    /// Answers as a member of 0.3.0 does.
-    struct Released;
-
-    impl Transport for Released {
-        type Error = RequestError;
-
-        async fn send(&self, request: Request) -> Result<Reply, RequestError> {
-            let line = match request {
-                Request::Tubes(_) => {
-                    r#"{"reply":"tubes","tubes":[{"name":"mail","ready":7}],"matching":1}"#
-                }
-                _ => r#"{"reply":"refused","reason":"invalid request: unknown variant `x`"}"#,
-            };
-            Ok(reply_in(line.as_bytes(), PathBuf::new())?)
-        }
-    }
-
-    #[tokio::test]
-    async fn a_member_without_pools_is_asked_for_its_tubes() {
-        assert_eq!(Client(Released).tube_or_pool("mail").await.unwrap().ready, 7);
     }
 }

@@ -183,7 +183,7 @@ pub async fn fetch_former_cas(address: &str) -> io::Result<String> {
     fetch_text(address, FORMER_CAS_REQUEST).await
 }
 
-/// Like [`fetch_ca`], for the member's standing. `None` if it cannot be reached, or is older than 0.5.0.
+/// Like [`fetch_ca`], for the member's standing. `None` if it does not answer.
 pub async fn fetch_standing(address: &str) -> Option<Standing> {
     match decode_reply(fetch_text(address, STANDING_REQUEST).await.ok()?.as_bytes()) {
         Ok(Reply::Setup(SetupReply::Standing(standing))) => Some(standing),
@@ -194,7 +194,7 @@ pub async fn fetch_standing(address: &str) -> Option<Standing> {
 async fn fetch_text(address: &str, request: u8) -> io::Result<String> {
     let fetch = async |mut stream: Stream| {
         stream.write_all(&[request]).await?;
-        // A member that does not know the request would wait for more.
+        // A server that does not know the request would wait for more.
         AsyncWriteExt::shutdown(&mut stream).await?;
         let mut text = String::new();
         stream.take(CA_BYTES_MAX).read_to_string(&mut text).await?;

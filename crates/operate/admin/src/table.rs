@@ -9,8 +9,7 @@ use crate::attention::relevant;
 use crate::text::{escaped, is_safe};
 use beanpole_protocol::admin::{
     CheckpointStatus, ClusterStatus, HistoryStatus, HoldsBack, LimitStatus, LimitsMemory,
-    LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Problem, ProblemKind, Reply,
-    ShareStatus, StartStatus,
+    LimitsStatus, MemberStatus, MemoryStatus, Problem, Reply, ShareStatus, StartStatus,
 };
 use beanpole_system::memory::tables_advice;
 use beanpole_system::shell::with_connection;
@@ -88,12 +87,6 @@ fn status_text(status: &ClusterStatus) -> String {
     if let Some(advice) = &status.advice {
         return format!("{}: {advice}", status.phase);
     }
-    // A member before 0.4.0 gives no advice.
-    if status.phase == PHASE_WAITING {
-        return "waiting: run `beanpole cluster init` here to create a cluster, or, to join one, run \
-             `beanpole cluster add ADDRESS` on one of its members with this node's address"
-            .to_owned();
-    }
     let ClusterStatus { cluster, this_member, term, phase, .. } = status;
     let leader = match status.leader {
         Some(leader) => format!("leader {leader},"),
@@ -111,12 +104,6 @@ fn status_text(status: &ClusterStatus) -> String {
     text.push_str(&aligned(&rows));
     text.push_str(&outlook_text(status));
     text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
-    // A leader before 0.6.0 reports a rollback only here.
-    let is_listed =
-        status.problems.iter().flatten().any(|it| it.kind == ProblemKind::RolledBack.name());
-    let problems =
-        status.members.iter().filter_map(|member| member.problem.as_ref()).filter(|_| !is_listed);
-    text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
     text
 }
 
@@ -474,8 +461,8 @@ sessions  100000  12";
 
     #[test]
     fn a_process_that_waits_says_what_it_waits_for() {
-        let status = ClusterStatus { phase: "waiting".to_owned(), ..Default::default() };
-        let text = shown(&Reply::Status(status));
-        assert!(text.contains("cluster init") && text.contains("cluster add"), "{text}");
+        let advice = Some("asking the other peers".to_owned());
+        let status = ClusterStatus { phase: "waiting".to_owned(), advice, ..Default::default() };
+        assert_eq!(shown(&Reply::Status(status)), "waiting: asking the other peers");
     }
 }

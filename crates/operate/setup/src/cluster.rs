@@ -102,7 +102,6 @@ impl Cluster {
     }
 
     pub(crate) async fn lineage(&self) -> Lineage {
-        // Releases before 0.4.0 have no rotations, and do not know the request.
         let all = fetch_former_cas(&self.addresses[0]).await.unwrap_or_default();
         // A token may pin one of them. The newest is first.
         let newer = certificates(&all).position(|it| it == self.ca).map_or(0, |place| place + 1);
@@ -112,7 +111,7 @@ impl Cluster {
         }
     }
 
-    /// `None` before 0.5.0. Any other failure recurs when the token is redeemed.
+    /// `None` after a failure, which recurs when the token is redeemed.
     pub(crate) async fn members(&self) -> Option<ClusterStatus> {
         let reply = self.remote.ask(&Request::Setup(SetupRequest::Members), Some(ASK_LIMIT)).await;
         if let Ok(Reply::Status(status)) = reply {

@@ -56,7 +56,7 @@ pub(crate) async fn certificate(remote: &Remote, key: &str) -> Result<String, Se
     }
 }
 
-/// A refusal is no error, because members before 0.4.0 do not know the request.
+/// A refusal is no error, because only a token from an invitation may ask this.
 async fn newer_ca(remote: &Remote, ca: &str) -> Result<Option<String>, SetupError> {
     let follow = RotationRequest::Follow { name: String::new(), ca: fingerprint(ca) };
     Ok(match remote.ask(&Request::Rotation(follow), Some(ASK_LIMIT)).await? {

@@ -81,7 +81,7 @@ pub async fn has_peers(layout: &Layout) -> Result<bool, SetupError> {
     Ok(status(layout, is_known).await?.members.len() > 1)
 }
 
-/// The recovery key of the running server; `None` before 0.4.0.
+/// The recovery key of the running server; `None` if it cannot read its keys.
 ///
 /// # Errors
 ///

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use beanpole_admin::{AskError, AtMember, Client, Remote, RequestError, Route};
-use beanpole_protocol::admin::{MetricsSummary, PHASE_SERVING, Reply, Request};
+use beanpole_protocol::admin::{MetricsSummary, Reply, Request};
 
 /// How long the current member may take before the others are asked too.
 const HEAD_START: Duration = Duration::from_millis(1500);
@@ -115,20 +115,7 @@ async fn summary_of(
     address: &str,
 ) -> Result<(String, MetricsSummary), RequestError> {
     let route = Route::Remote(Box::new(members.only(address).ok_or_else(no_member)?));
-    let member = Client(AtMember { route, limit: None });
-    let summary = match member.summary().await {
-        // Members before 0.4.0 do not serve metrics to operators.
-        Err(refusal @ RequestError::Refused(_)) => {
-            let health = member.status().await.map_err(|_| refusal)?.phase;
-            MetricsSummary {
-                is_ready: health == PHASE_SERVING,
-                health,
-                ..MetricsSummary::default()
-            }
-        }
-        summary => summary?,
-    };
-    Ok((address.to_owned(), summary))
+    Ok((address.to_owned(), Client(AtMember { route, limit: None }).summary().await?))
 }
 
 fn no_member() -> RequestError {

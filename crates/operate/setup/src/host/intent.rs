@@ -56,7 +56,7 @@ pub(super) struct Restore {
 pub(super) struct Offered {
     /// The cluster to join.
     pub(super) cluster: Option<Lineage>,
-    /// Its members. Releases before 0.5.0 do not show them to a joining host.
+    /// Its members, if it has shown them.
     pub(super) status: Option<ClusterStatus>,
     pub(super) backup: Option<Backup>,
     pub(super) neighbors: Option<Neighbors>,
@@ -70,7 +70,7 @@ pub(super) struct Offered {
 pub(super) struct Backup {
     pub(super) cluster: String,
     pub(super) entry: u64,
-    /// `None` before 0.4.0. Without the recovery key, only the CA is known.
+    /// `None` in a backup from before 0.4.0. Without the recovery key, only the CA is known.
     pub(super) lineage: Option<Lineage>,
     pub(super) is_unsealed: bool,
     pub(super) addresses: Vec<String>,
@@ -80,6 +80,8 @@ pub(super) struct Backup {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Neighbors {
     pub(super) answers: Vec<Neighbor>,
+    /// The address of a member that has not told its cluster and its quorum.
+    pub(super) unknown: Option<String>,
     /// The IP address of a member that looks for a peer on this host.
     pub(super) caller: Option<String>,
 }
@@ -87,7 +89,6 @@ pub(super) struct Neighbors {
 #[derive(Clone, Debug)]
 pub(super) struct Neighbor {
     pub(super) address: String,
-    /// Empty before 0.5.0.
     pub(super) cluster: String,
     pub(super) lineage: Lineage,
     pub(super) has_quorum: bool,

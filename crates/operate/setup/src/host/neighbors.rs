@@ -30,39 +30,41 @@ const CONNECTIONS_MAX: usize = 64;
 pub(super) async fn find(own: Option<&MemberAddress>, known: Vec<String>) -> Neighbors {
     let known: BTreeSet<String> =
         known.into_iter().filter(|it| !it.is_empty()).take(CONNECTIONS_MAX).collect();
-    let mut answers: Vec<Neighbor> =
-        join_all(known.iter().cloned().map(ask)).await.into_iter().flatten().collect();
-    // Members before 0.5.0 do not say whether they have a quorum, so they are counted.
-    let is_majority = 2 * answers.len() > known.len();
-    answers
-        .iter_mut()
-        .filter(|it| it.cluster.is_empty())
-        .for_each(|it| it.has_quorum = is_majority);
-    let Some(own) = own else { return Neighbors { answers, caller: None } };
-    let caller = timeout(PEER_CONTACT_MAX, first_caller(own)).await.ok().flatten();
-    // The known members may all have been replaced. A new one most likely has the same port.
-    if let Some(ip) = caller {
-        let answer = ask(SocketAddr::new(ip, own.member_port()).to_string()).await;
-        answers.extend(answer.filter(|it| !it.cluster.is_empty()));
+    let mut found = Neighbors::default();
+    for answer in join_all(known.into_iter().map(ask)).await.into_iter().flatten() {
+        match answer {
+            Ok(neighbor) => found.answers.push(neighbor),
+            Err(address) => found.unknown = Some(address),
+        }
     }
-    Neighbors { answers, caller: caller.map(|ip| ip.to_string()) }
+    let Some(own) = own else { return found };
+    // The known members may all have been replaced. A new one most likely has the same port.
+    if let Ok(Some(ip)) = timeout(PEER_CONTACT_MAX, first_caller(own)).await {
+        let answer = ask(SocketAddr::new(ip, own.member_port()).to_string()).await;
+        found.answers.extend(answer.and_then(Result::ok));
+        found.caller = Some(ip.to_string());
+    }
+    found
 }
 
-async fn ask(address: String) -> Option<Neighbor> {
+/// `None` if no member runs at `address`. The error is that address, if the member does not tell its standing.
+async fn ask(address: String) -> Option<Result<Neighbor, String>> {
     let asked = async {
         tokio::join!(fetch_ca(&address), fetch_former_cas(&address), fetch_standing(&address))
     };
     let (ca, former, standing) = timeout(ASK_LIMIT, asked).await.ok()?;
     let (ca, former) = (ca.ok().filter(|it| !it.is_empty())?, former.unwrap_or_default());
-    let is_older = standing.is_none();
-    let standing = standing.unwrap_or_default();
-    // An unknown generation must not pass for a superseded one.
-    let generation = if is_older { u64::MAX } else { standing.generation };
+    let Some(standing) = standing else { return Some(Err(address)) };
     let lineage = Lineage {
         is_declared: standing.is_declared,
-        ..Lineage::of(&ca, certificates(&former), generation)
+        ..Lineage::of(&ca, certificates(&former), standing.generation)
     };
-    Some(Neighbor { address, cluster: standing.cluster, lineage, has_quorum: standing.has_quorum })
+    Some(Ok(Neighbor {
+        address,
+        cluster: standing.cluster,
+        lineage,
+        has_quorum: standing.has_quorum,
+    }))
 }
 
 /// The first member that dials `own`. If the port cannot be bound, the start of the server reports that.

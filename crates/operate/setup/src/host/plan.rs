@@ -201,11 +201,8 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
         let is_harmed = |it: &Neighbor| {
             let is_of_backup = it.cluster == backup.cluster
                 || backup.lineage.iter().any(|known| descends(known, it));
-            // A member before 0.5.0 does not say whether it is declared.
-            let may_be_declared =
-                it.lineage.is_declared || it.cluster.is_empty() && intent.is_declared;
             // Invited hosts follow only the old keys, but declared ones also follow a new CA.
-            let loses_its_hosts = is_of_backup && (has_old_keys || may_be_declared);
+            let loses_its_hosts = is_of_backup && (has_old_keys || it.lineage.is_declared);
             // Declared hosts follow one of their peers, whichever backup it has restored.
             let has_this_peer = intent.is_declared && it.lineage.is_declared && is_called;
             let has_this_member = is_own(it, state, keys == KeySource::Local);
@@ -404,7 +401,7 @@ fn require_no_quorum(
         (None, Some(caller)) if attracts_hosts && neighbors.answers.is_empty() => {
             Err(Refusal::Expected(caller.clone()))
         }
-        (None, _) => Ok(()),
+        (None, _) => neighbors.unknown.clone().map_or(Ok(()), |it| Err(Refusal::UnknownQuorum(it))),
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) enum Refusal {
         address: String,
         is_declared: bool,
     },
+    /// The member at this address may have one.
+    UnknownQuorum(String),
     /// The cluster's members rule out this join, for the given reason.
     AddressInUse(String),
     Replacement(String),
@@ -83,6 +85,10 @@ impl Refusal {
                  start a second one, and agents would leave the newer jobs behind. {}. To replace the whole cluster, \
                  stop its members first, or pass --force",
                 if *is_declared { "If this host has lost its data, start it with an empty data directory" } else { REJOIN }
+            ),
+            Self::UnknownQuorum(address) => format!(
+                "nothing was changed, because the member at {address} does not say whether its cluster has a quorum. \
+                 Repeat this command. To replace the whole cluster, stop its members first, or pass --force"
             ),
             Self::ExpectedByManual(caller) => format!(
                 "nothing was changed, because a running member at {caller} expects its peer on this host, and agents \

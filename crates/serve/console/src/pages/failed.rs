@@ -87,7 +87,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     ))
 }
 
-/// Starts again in queue order if the member cannot sort the jobs in time, or is too old to.
+/// Starts again in queue order if the member cannot sort the jobs in time.
 async fn list(
     visit: &Visit,
     request: &mut JobsRequest,

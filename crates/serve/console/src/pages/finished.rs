@@ -63,7 +63,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     ))
 }
 
-/// The page of a job that is not in the queue. It has the status of a refusal, as in earlier releases.
+/// The page of a job that is not in the queue. It has the status of a refusal.
 pub(super) fn record(visit: &Visit, id: u64, found: FinishedPage) -> Answer {
     page(
         StatusCode::CONFLICT,

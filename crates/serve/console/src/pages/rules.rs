@@ -106,7 +106,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     Ok(see_other(&back))
 }
 
-/// The edited fields, in the syntax that a leader of any release accepts.
+/// The edited fields, in their canonical syntax.
 fn edits(fields: &Fields) -> Result<Values, Failure> {
     let original = fields.original();
     let mut values = Values::new();
