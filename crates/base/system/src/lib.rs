@@ -28,6 +28,7 @@ pub mod shell;
 pub mod simulated;
 pub mod stderr;
 pub mod task;
+#[cfg(feature = "text")]
 pub mod text;
 pub mod throttle;
 pub mod worker;

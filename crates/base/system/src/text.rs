@@ -1,17 +1,20 @@
 //! Reads text as editors save it, and writes bytes as text.
 
+use data_encoding::HEXLOWER;
+use encoding_rs::UTF_8;
+
 /// A file is no text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotText {
     /// It has the byte-order mark of UTF-16, and is damaged.
     Utf16,
-    /// It is not UTF-8 from this byte on.
-    Utf8(usize),
+    /// It is not UTF-8. This is its text with U+FFFD in place of the invalid bytes.
+    Utf8(String),
 }
 
 /// Two lowercase hexadecimal digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte-order mark.
@@ -20,19 +23,33 @@ pub fn hex(bytes: &[u8]) -> String {
 ///
 /// [`NotText`].
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text = String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>());
-        text.ok().filter(|_| rest.is_empty()).ok_or(NotText::Utf16)
-    };
-    let utf8 = |bytes: &[u8]| {
-        let text = str::from_utf8(bytes).map_err(|error| NotText::Utf8(error.valid_up_to()))?;
-        Ok(text.to_owned())
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest),
-        _ => utf8(bytes),
+    match UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (text, encoding, true) if encoding == UTF_8 => Err(NotText::Utf8(text.into_owned())),
+        _ => Err(NotText::Utf16),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A secret file counts as text or with all its bytes, so a change here would change secrets.
+    #[test]
+    fn only_one_byte_order_mark_is_removed_and_no_invalid_byte_passes() {
+        let cases: [(&[u8], Result<&str, NotText>); 9] = [
+            (b"a\0\r\n", Ok("a\0\r\n")),
+            (b"\xEF\xBB\xBF\xEF\xBB\xBFa", Ok("\u{FEFF}a")),
+            (b"\xEF\xBF\xBD", Ok("\u{FFFD}")),
+            (b"\xFF\xFEa\0", Ok("a")),
+            (b"\xFE\xFF\0a", Ok("a")),
+            (b"\xFF\xFEa", Err(NotText::Utf16)),
+            (b"\xFF\xFE\0\xD8a\0", Err(NotText::Utf16)),
+            (b"\xFE\xFF\xD8\0", Err(NotText::Utf16)),
+            (b"\xEF\xBB\xBFf\xFCr", Err(NotText::Utf8("f\u{FFFD}r".to_owned()))),
+        ];
+        for (bytes, expected) in cases {
+            assert_eq!(decode(bytes), expected.map(str::to_owned), "{bytes:?}");
+        }
     }
 }

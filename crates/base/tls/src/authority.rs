@@ -47,10 +47,7 @@ impl Authority {
         if !key.exists() && !certificate.exists() {
             return Self::begin(dir, days, now);
         }
-        let text = |path| {
-            let file = PemFile::read(path)?;
-            String::from_utf8(file.bytes).map_err(|error| FileError::new(path, error))
-        };
+        let text = |path| PemFile::read(path).map(|file| file.text);
         let key_pair = KeyPair::from_pem(&text(&key)?).map_err(of(&key))?;
         let issuer = Issuer::from_ca_cert_pem(&text(&certificate)?, key_pair);
         Ok(Self { dir: dir.to_owned(), issuer: issuer.map_err(of(&certificate))?, now })

@@ -16,7 +16,7 @@ use super::pem::PemFile;
 /// Permission bits that a private key should not have.
 const WORLD_ACCESS: u32 = 0o007;
 
-/// The paths of the files, each in PEM or DER.
+/// The paths of the files, each in PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
     /// The certificate of this process, followed by its intermediate certificates; and its key.
@@ -67,7 +67,7 @@ impl Files {
     pub(super) fn read_own(&self, unsaved: Option<String>) -> Result<Option<Own>, FileError> {
         let Some((path, key_path)) = self.own.clone() else { return Ok(None) };
         let file = match unsaved {
-            Some(text) => PemFile { path: &path, bytes: text.into_bytes(), mode: 0 },
+            Some(text) => PemFile { path: &path, text, mode: 0 },
             None => PemFile::read(&path)?,
         };
         let chain = Certificate::all(&file)?;
@@ -114,7 +114,7 @@ impl Files {
 impl Trust {
     /// Trusts the CA certificates in a PEM text that came from `origin`.
     pub(super) fn of_text(origin: &Path, text: &str) -> Result<Self, FileError> {
-        let file = PemFile { path: origin, bytes: text.as_bytes().to_vec(), mode: 0 };
+        let file = PemFile { path: origin, text: text.to_owned(), mode: 0 };
         let authorities = Certificate::all(&file)?;
         Ok(Self { path: origin.to_owned(), authorities, crls: None, digest: digest([&file]) })
     }
@@ -172,6 +172,6 @@ fn key_of(leaf: &Certificate, mut keys: Vec<PrivateKeyDer<'static>>) -> PrivateK
 }
 
 fn digest<'a>(files: impl IntoIterator<Item = &'a PemFile<'a>>) -> [u8; 32] {
-    let add = |digest: Sha256, file: &PemFile<'_>| digest.chain_update(&file.bytes);
+    let add = |digest: Sha256, file: &PemFile<'_>| digest.chain_update(&file.text);
     files.into_iter().fold(Sha256::new(), add).finalize().into()
 }

@@ -1,9 +1,9 @@
-//! Reads certificates and keys as people save them: PEM with anything around it, or DER.
+//! Reads certificates and keys as people save them: PEM with anything around it.
 
 use std::path::{Path, PathBuf};
 
 use beanpole_system::disk::{SmallFile, read_small_file};
-use beanpole_system::text::decode;
+use beanpole_system::text::{NotText, decode};
 use rustls::pki_types::pem::{self, PemObject};
 
 /// The largest file that is read, bytes. A list of revoked certificates may be long.
@@ -32,7 +32,7 @@ impl FileError {
 #[derive(Debug)]
 pub(super) struct PemFile<'a> {
     pub(super) path: &'a Path,
-    pub(super) bytes: Vec<u8>,
+    pub(super) text: String,
     /// Its permission bits.
     pub(super) mode: u32,
 }
@@ -41,32 +41,30 @@ impl<'a> PemFile<'a> {
     pub(super) fn read(path: &'a Path) -> Result<Self, FileError> {
         let file = read_small_file(path, FILE_BYTES_MAX);
         let SmallFile { bytes, mode, .. } = file.map_err(|error| FileError::new(path, error))?;
-        // What is not text may be DER.
-        let bytes = decode(&bytes).map_or(bytes, String::into_bytes);
-        Ok(Self { path, bytes, mode })
+        let text = match decode(&bytes) {
+            // The notes around the sections may have any encoding.
+            Ok(text) | Err(NotText::Utf8(text)) => text,
+            Err(NotText::Utf16) => return Err(FileError::new(path, "invalid UTF-16")),
+        };
+        Ok(Self { path, text, mode })
     }
 
     /// Everything of one kind in the file. `wanted` names it in the error.
-    pub(super) fn all<T>(&self, wanted: &str) -> Result<Vec<T>, FileError>
-    where
-        T: PemObject + TryFrom<Vec<u8>>,
-    {
-        if self.bytes.trim_ascii().is_empty() {
-            return Err(self.error(format!("the file is empty: expected a {wanted}")));
-        }
-        let labels = self.labels();
-        if labels.is_empty() {
-            let whole = T::try_from(self.bytes.clone());
-            return whole.map(|it| vec![it]).map_err(|_| self.invalid(wanted));
-        }
-        let why = match T::pem_slice_iter(&self.bytes).collect::<Result<Vec<T>, _>>() {
+    pub(super) fn all<T: PemObject>(&self, wanted: &str) -> Result<Vec<T>, FileError> {
+        let why = match T::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<T>, _>>() {
             Ok(found) if !found.is_empty() => return Ok(found),
             _ if self.has_encrypted_key() => {
                 "the file contains an encrypted private key, which is \
                 not supported: remove the passphrase with `openssl pkey -in FILE -out NEW`"
                     .to_owned()
             }
-            Ok(_) => format!("expected a {wanted}, found {}", labels.join(", ")),
+            Ok(_) if self.text.trim().is_empty() => {
+                format!("the file is empty: expected a {wanted}")
+            }
+            Ok(_) if !self.text.contains(BEGINS) => format!(
+                "invalid {wanted}: expected PEM, but there is no BEGIN line; openssl converts a DER file with -inform DER"
+            ),
+            Ok(_) => format!("expected a {wanted}, found {}", self.labels().join(", ")),
             Err(pem::Error::MissingSectionEnd { .. }) => {
                 "invalid PEM: an END line is missing; the file may be truncated".to_owned()
             }
@@ -80,7 +78,7 @@ impl<'a> PemFile<'a> {
 
     /// The error for contents that cannot be parsed as `wanted`.
     pub(super) fn invalid(&self, wanted: &str) -> FileError {
-        self.error(format!("invalid {wanted}: the file is corrupt, or not in PEM or DER format"))
+        self.error(format!("invalid {wanted}: the file is corrupt"))
     }
 
     pub(super) fn error(&self, why: impl ToString) -> FileError {
@@ -89,15 +87,15 @@ impl<'a> PemFile<'a> {
 
     /// Recognizes PKCS #8, and OpenSSL's traditional format.
     fn has_encrypted_key(&self) -> bool {
-        let text = String::from_utf8_lossy(&self.bytes);
-        text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED")
+        self.text.contains("BEGIN ENCRYPTED PRIVATE KEY")
+            || self.text.contains("Proc-Type: 4,ENCRYPTED")
     }
 
     /// What the sections of the file are called.
     fn labels(&self) -> Vec<String> {
-        let text = String::from_utf8_lossy(&self.bytes);
-        let label =
-            |line: &str| Some(line.trim().strip_prefix(BEGINS)?.trim_end_matches('-').to_owned());
-        text.lines().filter_map(label).collect()
+        let label = |line: &str| {
+            Some(line.split_once(BEGINS)?.1.trim_end().trim_end_matches('-').to_owned())
+        };
+        self.text.lines().filter_map(label).collect()
     }
 }

@@ -269,11 +269,12 @@ fn files_are_read_as_people_save_them_and_errors_name_them() {
         in_dir("crlf", text.replace('\n', "\r\n").as_bytes()),
         in_dir("notes", format!("Bag Attributes\n  name: Müller\n{text}\nrest").as_bytes()),
         in_dir("utf16", &utf16),
-        in_dir("der", pem_contents(&text).as_slice()),
+        in_dir("latin1", &[b"name: M\xFCller\n", text.as_bytes()].concat()),
     ];
     for form in forms {
         assert_eq!(with(&form, &key), "", "{}", form.display());
     }
+    assert!(with(&in_dir("der", &pem_contents(&text)), &key).contains("expected PEM"));
     let shown = |path: &Path| path.display().to_string();
     let expected = format!("{}: expected a certificate, found PRIVATE KEY", shown(&key));
     assert_eq!(with(&key, &certificate), expected);

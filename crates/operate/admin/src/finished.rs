@@ -1,7 +1,7 @@
 //! Describes the records of deleted jobs, for the command line and the console. The caller escapes the results.
 
 use beanpole_protocol::admin::{FinishedJob, FinishedPage, Moment, TRASH_PREFIX};
-use chrono::DateTime;
+use jiff::Timestamp;
 
 use crate::table::{span, word};
 
@@ -133,6 +133,6 @@ pub fn duration(millis: u64) -> String {
 
 /// The date and time in UTC.
 pub fn date(at: Moment) -> String {
-    let date = i64::try_from(at.unix).ok().and_then(|it| DateTime::from_timestamp(it, 0));
-    date.map(|date| date.format("%F %T UTC").to_string()).unwrap_or_default()
+    let date = i64::try_from(at.unix).ok().and_then(|it| Timestamp::from_second(it).ok());
+    date.map(|date| date.strftime("%F %T UTC").to_string()).unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chrono::DateTime;
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::attention::relevant;
@@ -204,8 +204,8 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
 
 /// A time as text. `millis` are milliseconds since 1970.
 pub fn utc(millis: u64) -> String {
-    let time = i64::try_from(millis).ok().and_then(DateTime::from_timestamp_millis);
-    time.map_or_else(|| UNKNOWN.to_owned(), |time| time.format("%F %T").to_string())
+    let time = i64::try_from(millis).ok().and_then(|it| Timestamp::from_millisecond(it).ok());
+    time.map_or_else(|| UNKNOWN.to_owned(), |time| time.strftime("%F %T").to_string())
 }
 
 /// A time by its largest unit. `seconds` is how long it is.

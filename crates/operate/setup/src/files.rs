@@ -25,15 +25,14 @@ impl Directory {
     }
 
     pub(crate) fn find(&self, name: &str) -> Result<Option<String>, SetupError> {
-        text_of(self.bytes(name), &self.path(name))
+        found(self.bytes(name).and_then(|bytes| text_of(&bytes)), &self.path(name))
     }
 
     /// For a file that a command can replace if it is corrupt.
     pub(crate) fn find_lossy(&self, name: &str) -> Result<Option<String>, SetupError> {
-        let lossy = |bytes: Vec<u8>| {
-            decode(&bytes).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.into()).into_bytes()
-        };
-        text_of(self.bytes(name).map(lossy), &self.path(name))
+        let text =
+            |bytes: Vec<u8>| decode(&bytes).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.into());
+        found(self.bytes(name).map(text), &self.path(name))
     }
 
     fn bytes(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -82,14 +81,17 @@ impl Directory {
 }
 
 pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
-    text_of(read_small_file(path, FILE_BYTES_MAX).map(|file| file.bytes), path)
+    found(read_small_file(path, FILE_BYTES_MAX).and_then(|file| text_of(&file.bytes)), path)
 }
 
-fn text_of(read: io::Result<Vec<u8>>, path: &Path) -> Result<Option<String>, SetupError> {
+fn text_of(bytes: &[u8]) -> io::Result<String> {
+    decode(bytes).map_err(|_| io::Error::other("not valid UTF-8"))
+}
+
+/// `None` if the file is missing.
+fn found(read: io::Result<String>, path: &Path) -> Result<Option<String>, SetupError> {
     match read {
-        Ok(bytes) => decode(&bytes)
-            .map(Some)
-            .map_err(|_| cannot("read", path)(io::Error::other("not valid UTF-8"))),
+        Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(cannot("read", path)(error)),
     }

@@ -1,7 +1,7 @@
 //! Numbers, times and links as people read them.
 
-use chrono::DateTime;
 use form_urlencoded::Serializer;
+use jiff::Timestamp;
 
 use beanpole_protocol::admin::{JobState, TubeStatus};
 
@@ -79,8 +79,8 @@ pub(super) fn millis(millis: impl Number) -> String {
 
 /// A Unix time in UTC. The script adds the browser's local time to a `title` in this form.
 pub(super) fn date(seconds: impl Number) -> String {
-    let date = i64::try_from(seconds.whole()).ok().and_then(|it| DateTime::from_timestamp(it, 0));
-    date.map(|date| date.format("%F %T UTC").to_string()).unwrap_or_default()
+    let date = i64::try_from(seconds.whole()).ok().and_then(|it| Timestamp::from_second(it).ok());
+    date.map(|date| date.strftime("%F %T UTC").to_string()).unwrap_or_default()
 }
 
 /// The jobs that workers finish per minute, if the member has recorded any.

@@ -1,6 +1,7 @@
 //! A job by hand: a new one, one like another, or one in the place of another.
 
 use askama::Template;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use hyper::StatusCode;
 
 use super::failure::Failure;
@@ -90,13 +91,8 @@ impl Writing {
             Self::Lf => lines.into_bytes(),
             Self::CrLf => lines.replace('\n', "\r\n").into_bytes(),
             Self::Hex => {
-                let digits: Vec<char> = typed.split_whitespace().flat_map(str::chars).collect();
-                let byte = |pair: &[char]| match pair {
-                    [high, low] => Some((high.to_digit(16)? * 16 + low.to_digit(16)?) as u8),
-                    _ => None,
-                };
-                let bytes = digits.chunks(2).map(byte).collect::<Option<_>>();
-                bytes.ok_or_else(|| {
+                let digits: String = typed.split_whitespace().collect();
+                HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| {
                     BadField("Invalid body: expected pairs of hexadecimal digits.".to_owned())
                 })?
             }
