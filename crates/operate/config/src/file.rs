@@ -157,9 +157,8 @@ fn corrected(line: &str) -> Option<String> {
 fn text_of(bytes: &[u8]) -> Result<String, Fault> {
     decode(bytes).map_err(|error| match error {
         NotText::Utf16 => (1, "invalid UTF-16: save the file as UTF-8".to_owned()),
-        NotText::Utf8(place) => {
-            let text = String::from_utf8_lossy(bytes);
-            let line = line_at(&text, place);
+        NotText::Utf8(text) => {
+            let line = line_at(&text, text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0));
             (line, format!("{:?} is not UTF-8: save the file as UTF-8", line_shown(&text, line)))
         }
     })
