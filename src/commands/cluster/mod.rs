@@ -9,7 +9,7 @@ mod exchange;
 mod init;
 mod invite;
 mod limits;
-mod members;
+pub(super) mod members;
 mod recover;
 mod recovery_key;
 mod rotate;

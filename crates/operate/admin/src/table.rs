@@ -23,22 +23,10 @@ const HEADINGS: [&str; 8] =
 /// An answer as text, without a newline at its end. Control characters are escaped, because some of the text
 /// comes from other members.
 pub fn shown(reply: &Reply) -> String {
-    match reply {
-        Reply::Status(ClusterStatus { problems: Some(found), .. }) => {
-            shown_with_problems(reply, found)
-        }
-        _ => shown_with_problems(reply, &[]),
-    }
-}
-
-/// As [`shown`], followed by problems. The advice of a status is less urgent, so it comes after them.
-pub fn shown_with_problems(reply: &Reply, found: &[Problem]) -> String {
-    let text = escaped(&with_connection(&raw_text(reply)), |char| char == '\n' || is_safe(char))
-        + &problems(found);
-    match reply {
-        Reply::Status(status) => text + &advice(&status.advisories),
-        _ => text,
-    }
+    let text = escaped(&with_connection(&raw_text(reply)), |char| char == '\n' || is_safe(char));
+    let Reply::Status(status) = reply else { return text };
+    // Advice is less urgent, so it comes after the problems.
+    text + &problems(status.problems.as_deref().unwrap_or_default()) + &advice(&status.advisories)
 }
 
 /// The lines that follow a status, each after a newline.

@@ -230,7 +230,7 @@ impl<'a> Top<'a> {
         (self.problems, self.advice) = Default::default();
         self.members = match look.status {
             Some(Ok(mut status)) => {
-                self.problems = status.problems.as_deref().map_or_else(
+                self.problems = status.problems.take().as_deref().map_or_else(
                     || {
                         "the members could not be examined: see `beanpole cluster status`"
                             .to_owned()
@@ -238,7 +238,7 @@ impl<'a> Top<'a> {
                     table::problems,
                 );
                 self.advice = table::advice(&std::mem::take(&mut status.advisories));
-                table::shown_with_problems(&Reply::Status(status), &[])
+                table::shown(&Reply::Status(status))
             }
             Some(Err(error)) => error.to_string(),
             None => String::new(),
