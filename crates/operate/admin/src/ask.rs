@@ -117,7 +117,7 @@ pub(super) fn reply_in(line: &[u8], path: PathBuf) -> Result<Reply, AskError> {
 }
 
 /// Whether the member does not know the request. A refusal has only a text, so this and [`is_denied`] must read that.
-pub fn is_unsupported(reply: &Reply) -> bool {
+pub(super) fn is_unsupported(reply: &Reply) -> bool {
     matches!(reply, Reply::Refused { reason, .. } if reason.ends_with(TOO_OLD))
 }
 
