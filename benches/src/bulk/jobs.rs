@@ -29,8 +29,6 @@ pub(crate) enum Variety {
     /// They have random delays from 1 to this many seconds. The priority is the end of the delay, so that
     /// jobs that are ready at the same time have that order.
     Delays(u64),
-    /// They have delays that all end in the same second, this many seconds after the origin.
-    DueTogether(u64),
     /// They are in this many tubes, with the same number in each.
     Tubes(u64),
 }
@@ -84,7 +82,6 @@ impl Jobs {
         let now = clock::now() - self.origin;
         match self.variety {
             Variety::Delays(seconds) => now + Duration::from_secs(seconds),
-            Variety::DueTogether(moment) => Duration::from_secs(moment).max(now),
             Variety::Plain | Variety::Priorities | Variety::Tubes(_) => now,
         }
     }
@@ -99,9 +96,7 @@ impl Jobs {
         match self.variety {
             Variety::Plain | Variety::Tubes(_) => 0,
             Variety::Priorities => (Random::new(job.number).bits() >> 32) as u32,
-            Variety::Delays(_) | Variety::DueTogether(_) => {
-                u32::try_from(job.due.as_millis()).unwrap_or(u32::MAX)
-            }
+            Variety::Delays(_) => u32::try_from(job.due.as_millis()).unwrap_or(u32::MAX),
         }
     }
 
@@ -121,12 +116,6 @@ impl Jobs {
             Variety::Delays(spread) => {
                 delay_seconds = 1 + Random::new(number).bits() % spread;
                 job.due = clock::now() - self.origin + Duration::from_secs(delay_seconds);
-            }
-            Variety::DueTogether(moment) => {
-                let now = clock::now() - self.origin;
-                let left = Duration::from_secs(moment).saturating_sub(now);
-                delay_seconds = left.as_secs();
-                job.due = now + Duration::from_secs(delay_seconds);
             }
             Variety::Tubes(_) => {
                 let tube = self.tube_of(number);

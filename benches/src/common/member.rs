@@ -1,9 +1,11 @@
 //! A cluster of one member in a control group, with samples of its memory and disk space. It can be killed
 //! and started again with the same data.
 
-use std::{fs, net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
 
-use beanpole_testbed;
 use beanpole_testbed::Cluster;
 
 use super::{
@@ -59,12 +61,6 @@ impl Member {
     /// The samples of its memory and disk space.
     pub(crate) fn watch(&self) -> &Watch {
         &self.watch
-    }
-
-    /// Runs `beanpole cluster` with these arguments.
-    pub(crate) fn administer(&self, words: &[&str]) -> Fallible<()> {
-        let mut command = Command::new(self.cluster.program());
-        Ok(testbed::run(command.arg("cluster").args(words).arg("-b").arg(self.cluster.data(ONLY)))?)
     }
 
     /// How many run files it has.

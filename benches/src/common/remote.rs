@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use beanpole_testbed;
 use beanpole_testbed::{Agent, Client, Cluster, ClusterOptions, Hosts, PATIENCE, Process, Way};
 
 use super::{
@@ -77,7 +76,7 @@ impl RemoteQueue {
         // The released server has no `token new --tokens`.
         let mut create = Command::new(beanpole());
         create.args(["token", "new", "app", "--allow", "put=mail.*", "--allow", "work=mail.*"]);
-        testbed::run(create.arg("--tokens").arg(&tokens).stdout(File::create(&token)?))?;
+        beanpole_testbed::run(create.arg("--tokens").arg(&tokens).stdout(File::create(&token)?))?;
         fs::set_permissions(&token, Permissions::from_mode(0o600))?;
         let mut cluster = Cluster::try_start(ClusterOptions {
             has_tls: true,

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use beanpole_testbed;
 use beanpole_testbed::{
     Certificates, Cluster, ClusterOptions, Process, Program, ServerOptions, Transport,
 };
@@ -114,7 +113,7 @@ pub(crate) struct Server {
 
 enum Processes {
     /// A server, and the directory for its data.
-    One(Box<testbed::Server>, #[expect(dead_code, reason = "it is only held")] TempDir),
+    One(Box<beanpole_testbed::Server>, #[expect(dead_code, reason = "it is only held")] TempDir),
     /// A cluster, and the members that get clients.
     Three(Box<Cluster>, Vec<usize>),
     /// The processes of a floor, the leader's address, and the directory for their data.
@@ -256,7 +255,7 @@ impl Server {
         let data = kind.is_durable().then(|| home.path().to_owned());
         let options = ServerOptions { flags, data, transport: Transport::Tcp };
         let wrap = if kind.is_beanstalkd() { Program::Beanstalkd } else { Program::Beanpole };
-        let server = testbed::Server::try_start(wrap(program.to_owned()), options)?;
+        let server = beanpole_testbed::Server::try_start(wrap(program.to_owned()), options)?;
         let tls = tls_address(&server.log()).zip(tls);
         Ok(Self { kind, processes: Processes::One(Box::new(server), home), tls })
     }

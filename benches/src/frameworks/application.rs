@@ -8,7 +8,6 @@ use std::{
     process::Command,
 };
 
-use beanpole_testbed;
 use beanpole_testbed::Process;
 use clap::ValueEnum;
 
@@ -32,7 +31,7 @@ pub(super) struct Application {
 impl Framework {
     /// Whether PHP finds the libraries of its application.
     pub(super) fn is_installed(self) -> bool {
-        let loads = |line| testbed::run(Command::new("php").args(["-r", line])).is_ok();
+        let loads = |line| beanpole_testbed::run(Command::new("php").args(["-r", line])).is_ok();
         let source = fs::read_to_string(self.source()).unwrap_or_default();
         source.lines().filter(|line| line.ends_with("/autoload.php';")).all(loads)
     }
@@ -96,7 +95,7 @@ impl Application {
     /// Dispatches jobs with these names through the framework.
     pub(super) fn dispatch(&self, names: impl IntoIterator<Item = String>) -> Fallible<()> {
         names.into_iter().try_for_each(|name| self.record("requested", &name))?;
-        Ok(testbed::run(&mut self.console("produce"))?)
+        Ok(beanpole_testbed::run(&mut self.console("produce"))?)
     }
 
     pub(super) fn start_worker(&self) -> Fallible<Process> {

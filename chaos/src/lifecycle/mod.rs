@@ -26,7 +26,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::check::Verdict;
-use beanpole_testbed;
 use beanpole_testbed::clock::now;
 use beanpole_testbed::{Random, php};
 use options::Step::{Fleet, Mistakes, Pools, Recover, Replace, Restore, Revoke, Rotate};
@@ -36,7 +35,7 @@ pub(crate) use options::{Lifecycle, Step};
 
 /// Which program this machine lacks for the run.
 pub(crate) fn missing_program(has_monitor: bool) -> Option<String> {
-    let lacks = |program| testbed::run(Command::new(program).arg("--version")).err();
+    let lacks = |program| beanpole_testbed::run(Command::new(program).arg("--version")).err();
     let for_monitor = || ["prometheus", "curl"].into_iter().filter(|_| has_monitor).find_map(lacks);
     php::missing_library(&php::laravel_source()).or_else(for_monitor)
 }

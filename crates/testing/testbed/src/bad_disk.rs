@@ -50,6 +50,7 @@ impl BadDisk {
         symlink(dir.canonicalize()?, self.switch(defect))
     }
 
+    /// Makes the disk work again.
     pub fn end(&self, defect: Defect) -> io::Result<()> {
         fs::remove_file(self.switch(defect))
     }
