@@ -153,7 +153,7 @@ impl fmt::Display for Share {
     }
 }
 
-/// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
+/// The shorthands of cron. They are expanded when parsed, so that a stored schedule always has five fields.
 const SCHEDULE_SHORTHANDS: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
     ("@daily", "0 0 * * *"),
@@ -170,15 +170,13 @@ pub enum RuleError {
     /// There is no such key.
     #[error("unknown rule `{0}`: expected {keys}", keys = rule_names())]
     Key(String),
-    /// The value is not a number in range, or lacks the form that its key requires.
-    #[error("invalid {key} `{value}`: expected {}", expected(key, *least, *most))]
-    Count {
+    /// The value is out of range, or lacks the form that its key requires.
+    #[error("invalid {key} `{value}`: expected {expected}")]
+    Value {
         /// The key.
         key: &'static str,
-        /// The least number.
-        least: u64,
-        /// The greatest.
-        most: u64,
+        /// What would be valid.
+        expected: String,
         /// What was typed.
         value: String,
     },
@@ -302,15 +300,15 @@ fn rule_names() -> String {
     TubeRule::KEYS.iter().map(|key| rule_name(key)).collect::<Vec<_>>().join(", ")
 }
 
-fn invalid(key: &'static str, typed: &str, least: u64, most: u64) -> RuleError {
-    RuleError::Count { key, least, most, value: typed.trim().to_owned() }
+fn invalid(key: &'static str, typed: &str, expected: &str) -> RuleError {
+    RuleError::Value { key, expected: expected.to_owned(), value: typed.trim().to_owned() }
 }
 
 fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, RuleError> {
     let typed = typed.trim();
     let is_number = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
     let number = typed.parse().ok().filter(|number| is_number && (least..=most).contains(number));
-    number.ok_or_else(|| invalid(key, typed, least, most))
+    number.ok_or_else(|| invalid(key, typed, &format!("a whole number from {least} to {most}")))
 }
 
 fn at_least<const LEAST: u64>(key: &'static str, typed: &str) -> Result<u64, RuleError> {
@@ -324,7 +322,9 @@ fn positive<const MOST: u32>(key: &'static str, typed: &str) -> Result<u32, Rule
 /// The sign is required: a bare number could be meant as seconds or as a factor.
 fn percentage(key: &'static str, typed: &str) -> Result<u32, RuleError> {
     let percent = typed.trim().strip_suffix('%').and_then(|number| number.trim().parse().ok());
-    percent.filter(|percent| (1..=100).contains(percent)).ok_or_else(|| invalid(key, typed, 1, 100))
+    percent
+        .filter(|percent| (1..=100).contains(percent))
+        .ok_or_else(|| invalid(key, typed, "a percentage from 1% to 100%"))
 }
 
 fn percentage_text(percent: &u32) -> String {
@@ -335,7 +335,7 @@ fn switch(key: &'static str, typed: &str) -> Result<bool, RuleError> {
     match typed.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err(invalid(key, typed, 0, 1)),
+        _ => Err(invalid(key, typed, "true or false")),
     }
 }
 
@@ -343,12 +343,15 @@ fn share(key: &'static str, typed: &str) -> Result<Share, RuleError> {
     match typed.trim().to_ascii_lowercase().as_str() {
         "deliveries" => Ok(Share::Deliveries),
         "workers" => Ok(Share::Workers),
-        _ => Err(invalid(key, typed, 0, 1)),
+        _ => Err(invalid(key, typed, "workers or deliveries")),
     }
 }
 
 fn rate(key: &'static str, typed: &str) -> Result<Rate, RuleError> {
-    Rate::read(typed.trim()).ok_or_else(|| invalid(key, typed, 1, RATE_COUNT_MAX.into()))
+    let expected = format!(
+        "1 to {RATE_COUNT_MAX} jobs per period of up to a day, such as 100/s, 30/m or 500/h"
+    );
+    Rate::read(typed.trim()).ok_or_else(|| invalid(key, typed, &expected))
 }
 
 fn tube(_key: &str, typed: &str) -> Result<TubeName, RuleError> {
@@ -358,19 +361,6 @@ fn tube(_key: &str, typed: &str) -> Result<TubeName, RuleError> {
 /// Unlike other values, a body keeps the spaces around it.
 fn body(_key: &str, typed: &str) -> Result<String, RuleError> {
     if typed.len() > SCHEDULE_BODY_BYTES_MAX { Err(RuleError::Body) } else { Ok(typed.to_owned()) }
-}
-
-/// [`RuleError`] cannot gain variants, so [`RuleError::Count`] describes several kinds of values.
-fn expected(key: &str, least: u64, most: u64) -> String {
-    match key {
-        "rate" => format!(
-            "{least} to {most} jobs per period of up to a day, such as 100/s, 30/m or 500/h"
-        ),
-        "share" => "workers or deliveries".to_owned(),
-        "coalesce" => "true or false".to_owned(),
-        "jitter" => format!("a percentage from {least}% to {most}%"),
-        _ => format!("a whole number from {least} to {most}"),
-    }
 }
 
 fn seconds(key: &'static str, typed: &str) -> Result<u32, RuleError> {
