@@ -48,7 +48,7 @@ pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
 };
 pub use self::series::{Mark, Point, Series, Span};
-pub use self::setup::{ADVICE_KINDS, Setup, SetupNotes, SetupReply, SetupRequest, Standing};
+pub use self::setup::{Setup, SetupNotes, SetupReply, SetupRequest, Standing};
 pub use self::staging::{
     STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
     StagingRefusal, StagingReply, StagingRequest, TransferStatus,

@@ -202,7 +202,7 @@ fn a_finished_job_is_explained_and_its_class_stays_text() {
         worker.expect(&format!("delete {id}"), "DELETED");
     }
     trunk.expect_prefix("trunk 1", "TRUNK");
-    trunk.expect("do 1 1 0 40\r\nnote version <script>alert(1)</script>\r\nping 1", "pong 1");
+    trunk.expect("do 1 1 0 46\r\nnote version 9.0.0.<script>alert(1)</script>\r\nping 1", "pong 1");
     Person::start("finished", port).into_iter().for_each(Person::finish);
 }
 

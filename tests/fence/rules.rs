@@ -23,9 +23,9 @@ pub(super) const RULES: &[Rule] = &[
         names: &["beanpole_queue", "beanpole_raft", "beanpole_server", "crate::server"],
     },
     Rule {
-        says: "each level has its own kinds: use `is_invited`, `is_invitation` or `invitation` of `Credential`",
+        says: "old data has other kinds: use `is_invited`, `is_invitation` or `invitation` of `Credential`",
         within: &["src/", "crates/"],
-        except: &["crates/serve/server/src/operator/credentials/"],
+        except: &["crates/serve/server/src/operator/credentials"],
         names: &["beanpole_queue::CredentialKind"],
     },
     Rule {

@@ -1,4 +1,4 @@
-//! A backup host that is upgraded late is named, and its failed backups leave nothing behind.
+//! A backup host that is upgraded too late is refused, and failed backups leave nothing behind.
 
 use std::fs::{self, File};
 use std::sync::Arc;
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::runtime::Runtime;
 
-use super::terminal::command_in;
 use crate::import::scene::server;
 use crate::support::{MEMBER, Machine, Target};
 
@@ -25,24 +24,17 @@ impl Administrator for Mock {
 }
 
 #[test]
-fn a_backup_host_with_an_earlier_release_is_named_until_it_is_upgraded() {
-    let ((first, _first), second) = (Machine::created(""), Machine::new());
-    let mut server = second.join(&first, "");
-    let [nightly, weekly] = ["--backup nightly", "--admin weekly"].map(|it| first.log_in(it));
-    begin_backup_as_0_5(&nightly, &first);
-    begin_backup_as_0_5(&weekly, &first);
-    server.kill();
-    let _second = second.serve("--config beanpole/member/config.toml", "ready, listening");
-    let status = || second.output(&format!("cluster status {MEMBER}"));
-    assert!(status().contains("cannot verify them: nightly, weekly\n"), "{}", status());
-
-    let dismiss = command_in(&status(), "cluster dismiss old-backup-hosts");
-    second.output(&dismiss);
-    assert!(!status().contains("old-backup-hosts"));
-    nightly.output("backup --to copy");
-    assert!(status().contains("cannot verify them: weekly\n"), "{}", status());
-    second.output(&format!("token revoke weekly {MEMBER}"));
-    assert!(!status().contains("old-backup-hosts"));
+fn a_remote_command_before_the_last_release_is_refused_with_the_upgrade_step() {
+    let (member, _server) = Machine::created("");
+    let nightly = member.log_in("--backup nightly");
+    for field in ["", r#""client_version":"0.5.0","#] {
+        let reply = begin_backup(&nightly, &member, field);
+        assert!(reply.contains("before 0.6.0: upgrade beanpole on the client's host"), "{reply}");
+    }
+    let clients = member.output(&format!("cluster clients {MEMBER}"));
+    assert!(clients.contains("0.5.0"), "{clients}");
+    let reply = begin_backup(&nightly, &member, r#""client_version":"0.6.0","#);
+    assert!(reply.contains("is_confirmed"), "{reply}");
 }
 
 #[test]
@@ -95,24 +87,23 @@ fn keep_removes_the_unverified_copies_of_its_series_that_an_earlier_release_has_
     assert!(host.path("all/n0").exists());
 }
 
-/// Sends the first request of a backup, as 0.5.0 does.
-fn begin_backup_as_0_5(host: &Machine, member: &Machine) {
+/// Sends the first request of a backup, with this field for the version, and returns the replies.
+fn begin_backup(host: &Machine, member: &Machine, version_field: &str) -> String {
     let profile = Profile::open(host.path("beanpole/profiles/default")).expect("it has logged in");
     let address = format!("127.0.0.1:{}", member.port + 90);
-    let request = b"{\"client_version\":\"0.5.0\",\"do\":\"checkpoint\"}\n";
+    let request = format!("{{{version_field}\"do\":\"checkpoint\"}}\n");
     let exchange = async {
         let mut stream =
             beanpole_tls::Stream::from(tokio::net::TcpStream::connect(&address).await?);
         profile.tls.dial(&mut stream, &address).await?;
         let (mut stream, mut replies) = (BufReader::new(stream), String::new());
-        for line in [&profile.credentials.line()[..], &request[..]] {
+        for line in [&profile.credentials.line()[..], request.as_bytes()] {
             stream.write_all(line).await?;
             stream.read_line(&mut replies).await?;
         }
         std::io::Result::Ok(replies)
     };
-    let replies = Runtime::new().and_then(|it| it.block_on(exchange)).expect("the member answers");
-    assert!(replies.contains("is_confirmed"), "{replies}");
+    Runtime::new().and_then(|it| it.block_on(exchange)).expect("the member answers")
 }
 
 #[test]

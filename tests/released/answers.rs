@@ -36,6 +36,13 @@ impl Answers {
         }
     }
 
+    /// Repeats only the first listing of all jobs, which comes before any change.
+    pub(super) fn compare_jobs(&self, command: impl Fn(&str) -> Command) {
+        let steps = self.recorded["steps"].as_array().expect("there are steps");
+        let listing = steps.iter().find(|step| step["run"] == "tube jobs * --sort id");
+        self.run(command, listing.expect("the scene lists its jobs"));
+    }
+
     fn converse(&self, mut client: Client, exchanges: &[Value]) {
         let place = format!("{}, after `{}`", self.name, text(&exchanges[0][0]));
         for exchange in exchanges {

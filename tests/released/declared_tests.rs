@@ -43,7 +43,7 @@ fn an_emptied_peer_obtains_the_stored_keys_and_replaces_its_former_self() {
     }
 }
 
-fn member_line(left: &Left, at: usize) -> String {
+pub(super) fn member_line(left: &Left, at: usize) -> String {
     let declaration = left.home.path().join("declaration/cluster.toml");
     format!("member --declaration {} --address {}", declaration.display(), PEERS[at])
 }

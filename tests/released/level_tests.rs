@@ -1,18 +1,17 @@
 //! Upgrades from a release: this build serves its data directory, and the operator can go back to
-//! that release until the level rises.
+//! the last release until the level rises.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Left, NEWEST, format_of};
+use super::{Left, NEWEST, format_of, left};
 use crate::support::{
-    Client, Cluster, ClusterOptions, Machine, PATIENCE, Process, Server, ServerOptions, Target,
+    Cluster, ClusterOptions, Machine, PATIENCE, Process, Server, ServerOptions, Target,
     cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
 };
 
@@ -26,43 +25,27 @@ fn status(directory: &Path) -> Value {
 }
 
 #[test]
-fn server_without_others_can_go_back_after_it_was_upgraded() {
-    let left = Left::of_format(1, "killed");
-    let _server = left.server();
-    let data = left.data(1);
-    let status = status(&data);
-    assert_eq!(status["level"], 1, "{status}");
-    let left = status["level_rises_in_seconds"].as_u64();
-    assert!(left.is_some_and(|left| (3000..=3600).contains(&left)), "{status}");
-    let mut rules = Command::new(Target::Beanpole.program().expect("the tests have built it"));
-    rules.args(["tube", "set", "*", "max_failures=1", "--data-dir"]).arg(&data);
-    let refused = run_to_end(&mut rules).expect("it answers");
-    assert!(refused.stdout.contains("level 2") && refused.code == Some(1), "{refused:?}");
-    assert_eq!(format_of(&data), 1);
-}
-
-#[test]
-fn a_server_upgraded_from_format_2_keeps_its_tools_while_it_can_be_downgraded() {
-    let left = Left::of_format(2, "rules");
-    let _server = left.server();
-    let data = left.data(1);
-    for command in [
-        "set x max_jobs=1",
-        "put x body",
-        "pause x",
-        "resume x",
-        "bury x --yes",
-        "kick x --yes",
-        "copy x --to y --yes",
-        "move x --to y --yes",
-        "clear y --yes",
-    ] {
-        let arguments: Vec<_> = command.split(' ').collect();
-        let ended = run_to_end(&mut tube_command(&data, &arguments)).expect("it ends");
-        assert_eq!(ended.code, Some(0), "{command}: {ended:?}");
+fn data_of_every_format_serves_at_the_level_of_the_last_release_with_all_its_features() {
+    for left in left("killed") {
+        let (mut server, data) = (left.single(), left.data(1));
+        assert_eq!(status(&data)["level"], RELEASED, "{}", left.name);
+        for line in [
+            "tube set x max_failures=2 overrun=1m backoff=1s",
+            "tube set y.* pool=y share=workers",
+            "tube put x body",
+            "tube pause x",
+            "tube bury x --yes",
+            "tube copy x --to z --yes",
+            "tube clear z --yes",
+            // It writes a checkpoint.
+            "backup --to backup",
+        ] {
+            let ended = run_to_end(&mut left.command(line)).expect("it ends");
+            assert_eq!(ended.code, Some(0), "{}, {line}: {ended:?}", left.name);
+        }
+        server.restart();
+        assert_eq!((status(&data)["level"].clone(), format_of(&data)), (RELEASED.into(), RELEASED));
     }
-    assert_eq!(status(&data)["level"], 2);
-    assert_eq!(format_of(&data), 2);
 }
 
 #[test]
@@ -72,7 +55,7 @@ fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_
         run_to_end(&mut tube_command(data, &arguments)).expect("it ends")
     };
     let left = Left::of_format(2, "rules");
-    let (server, data) = (left.server(), left.data(1));
+    let (_server, data) = (left.server(), left.data(1));
     let failed: Value =
         serde_json::from_str(&tube(&data, "failed failed --json").stdout).expect("JSON");
     for (at, id) in [1, 11].into_iter().enumerate() {
@@ -80,123 +63,11 @@ fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_
         let found = json!([job["id"], job["failure"]["origin"], job["failure"]["reason"]]);
         assert_eq!(found, json!([id, null, "unknown"]), "{failed}");
     }
-    for line in ["retry * --yes", "set x backoff=1s", "set x schedule=@daily schedule_zone=UTC"] {
-        let refused = tube(&data, line);
-        assert!(refused.stdout.contains("level 3") && refused.code == Some(1), "{refused:?}");
-    }
-    assert_eq!(format_of(&data), 2);
-    drop(server);
-
-    // With a second member, level 4 comes at once.
-    let mut cluster =
-        Cluster::waiting(ClusterOptions { members: 2, ..cluster_options() }).expect("it starts");
-    cluster.kill(0);
-    fs::remove_dir_all(cluster.data(0)).expect("a process was there");
-    fs::rename(Left::of_format(2, "rules").data(1), cluster.data(0)).expect("both are temporary");
-    cluster.restart(0);
-    cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
-    cluster.wait_for("the level to rise", PATIENCE, |it| status(&it.data(0))["level"] == 4);
-    let buried = tube(&cluster.data(0), "retry * --yes");
+    let buried = tube(&data, "retry * --yes");
     assert_eq!(buried.stdout, "jobs retried: 4\n");
     assert!(buried.stderr.contains("unknown origin are skipped"), "{buried:?}");
-    let unknown = tube(&cluster.data(0), "retry * --unknown-to early --yes");
+    let unknown = tube(&data, "retry * --unknown-to early --yes");
     assert_eq!(unknown.stdout, "jobs retried: 2\n");
-}
-
-#[test]
-fn a_server_upgraded_from_format_3_keeps_its_features_while_it_can_be_downgraded() {
-    let left = Left::of_format(3, "operated");
-    let (mut server, data) = (left.single(), left.data(1));
-    let run = |line: &str| {
-        let ended = run_to_end(&mut left.command(&format!("{line} --json"))).expect("it ends");
-        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
-        serde_json::from_str::<Value>(&ended.stdout).expect("it is JSON")
-    };
-    let expect = |client: &mut Client, command: &str, reply: &str| {
-        assert_eq!(client.ask(command).expect("a reply"), reply, "{command}");
-    };
-
-    run("tube set x max_failures=2 dead_letter=y backoff=1h");
-    let token = run("token new w --allow work=x")["token"].clone();
-    let auth = format!("auth w {}", token.as_str().expect("a token"));
-    let id = run("tube put x body")["id"].clone();
-    let job = || run(&format!("tube job {id}"))["job"].clone();
-    for (key, value) in [("state", "delayed"), ("tube", "y")] {
-        let mut worker = server.connect();
-        expect(&mut worker, &auth, "AUTHORIZED");
-        expect(&mut worker, &format!("reserve-job {id}"), &format!("RESERVED {id} 4\r\nbody"));
-        drop(worker);
-        wait_until(&format!("the job's {key} is {value}"), PATIENCE, || job()[key] == value);
-    }
-    let failure = &job()["failure"];
-    let found = json!([failure["origin"], failure["attempts"], failure["worker_name"]]);
-    assert_eq!(found, json!(["x", 2, "w"]), "{failure}");
-    assert_eq!(run("tube retry x --yes")["jobs"], 1);
-    run("token revoke w");
-    expect(&mut server.connect(), &auth, "DENIED");
-
-    run("tube pause x");
-    let mut client = server.connect();
-    expect(&mut client, "pause-tube x 0", "PAUSED");
-    expect(&mut client, "watch x", "WATCHING 2");
-    expect(&mut client, "reserve-with-timeout 0", "TIMED_OUT");
-    run("tube set z schedule=@yearly schedule_zone=UTC");
-    // It writes a checkpoint.
-    run("backup --to backup");
-
-    server.restart();
-    let status = status(&data);
-    assert_eq!(status["level"], 3, "{status}");
-    let seconds = status["level_rises_in_seconds"].as_u64();
-    assert!(seconds.is_some_and(|seconds| (3000..=3600).contains(&seconds)), "{status}");
-    assert_eq!(format_of(&data), 3);
-}
-
-#[test]
-fn a_server_upgraded_from_format_4_keeps_its_features_while_it_can_be_downgraded() {
-    let left = Left::of_format(4, "pools");
-    let (mut server, data) = (left.single(), left.data(1));
-    let run = |line: &str| {
-        let ended = run_to_end(&mut left.command(line)).expect("it ends");
-        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
-    };
-    run("tube set x.* pool=x weight=2 rate=1/h burst=1 coalesce=true");
-    let mut client = server.connect();
-    client.expect("use x.a", "USING x.a");
-    client.expect("watch x", "WATCHING 2");
-    let inserted = client.ask("put 0 0 60 1\r\na").expect("a reply");
-    client.expect("put 0 0 60 1\r\nb", &inserted);
-    client.expect_prefix("reserve-with-timeout 0", "RESERVED ");
-    client.expect_prefix("put 0 0 60 1\r\nc", "INSERTED ");
-    client.expect("reserve-with-timeout 0", "TIMED_OUT");
-    // It writes a checkpoint.
-    run("backup --to backup");
-
-    server.restart();
-    assert_eq!(status(&data)["level"], 4);
-    assert_eq!(format_of(&data), 4);
-}
-
-#[test]
-fn a_server_upgraded_from_format_5_keeps_its_features_while_it_can_be_downgraded() {
-    let left = Left::of_format(5, "staged");
-    let (mut server, data) = (left.single(), left.data(1));
-    let run = |line: &str| {
-        let ended = run_to_end(&mut left.command(line)).expect("it ends");
-        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
-    };
-    let transfers = || status(&data)["transfers"].as_array().expect("a list").clone();
-    let before = transfers();
-    run(&format!("move --resume {}", before[0]["name"].as_str().expect("a name")));
-    run("token new nightly --allow backup");
-    run("tube clear own --yes");
-    // It writes a checkpoint.
-    run("backup --to backup");
-
-    server.restart();
-    assert_eq!(transfers().len(), before.len() - 1);
-    assert_eq!(status(&data)["level"], 5);
-    assert_eq!(format_of(&data), 5);
 }
 
 #[test]
@@ -217,7 +88,7 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     let left = Left::of_format(1, "killed");
     fs::rename(left.data(1), cluster.data(0)).expect("both are temporary");
     cluster.restart(0);
-    assert_eq!(format_of(&cluster.data(0)), 1);
+    assert_eq!(format_of(&cluster.data(0)), RELEASED);
     cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     let finished =
         run_to_end(&mut cluster_command(&cluster.data(1), &["finish-upgrade"])).expect("it ends");
@@ -233,9 +104,9 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     assert!(tubes.contains("tube-1"), "{tubes}");
 }
 
-/// A host whose member has the queue of a single server of this format.
-fn upgraded_host(format: u32) -> Machine {
-    let (left, host) = (Left::of_format(format, "pools"), Machine::new());
+/// A host whose member has the queue of a single server of the last release.
+fn upgraded_host() -> Machine {
+    let (left, host) = (Left::of_format(RELEASED, "pools"), Machine::new());
     let moved =
         fs::create_dir_all(host.data()).and_then(|()| fs::rename(left.data(1), host.data()));
     moved.expect("both are temporary");
@@ -259,7 +130,7 @@ fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
 #[test]
 fn the_level_rises_a_day_after_the_last_member_supports_it() {
     const DAY: u64 = 86_400;
-    let hosts = [upgraded_host(RELEASED), Machine::new()];
+    let hosts = [upgraded_host(), Machine::new()];
     let mut servers = [hosts[0].create(""), hosts[1].join(&hosts[0], "")];
     assert!(hosts[1].output("cluster status").contains("ADVICE (upgrade)"));
     for (member, earlier, was_downgraded, hours) in [
@@ -286,21 +157,21 @@ fn the_level_rises_a_day_after_the_last_member_supports_it() {
 }
 
 #[test]
-fn a_backup_host_is_refused_at_level_4_with_the_command_that_ends_the_upgrade() {
-    let host = upgraded_host(4);
+fn the_advice_about_an_upgrade_names_the_command_that_ends_it() {
+    let host = upgraded_host();
     let _server = host.create("");
-    let refused = host.run("cluster invite --backup nightly");
-    assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
-    let printed = refused.stderr.split('`').nth(1).unwrap();
-    assert!(host.output("cluster status").contains(&format!("`{printed}`")));
+    let status = host.output("cluster status");
+    let printed = status
+        .split('`')
+        .find(|it| it.starts_with("beanpole cluster finish-upgrade"))
+        .expect(&status);
     host.output(printed.strip_prefix("beanpole ").unwrap());
-    host.output("cluster invite --backup nightly");
     assert!(!host.output("cluster status").contains("ADVICE (upgrade)"));
 }
 
 /// Three members that have all been upgraded, and can still be downgraded. The first one leads.
 fn cluster_in_its_day() -> ([Process; 3], [Machine; 3]) {
-    let hosts = [upgraded_host(RELEASED), Machine::new(), Machine::new()];
+    let hosts = [upgraded_host(), Machine::new(), Machine::new()];
     let servers = [hosts[0].create(""), hosts[1].join(&hosts[0], ""), hosts[2].join(&hosts[0], "")];
     wait_until("the day has begun", PATIENCE, || {
         status(&hosts[0].data())["level_rises_in_seconds"].is_u64()
@@ -337,8 +208,7 @@ fn a_member_that_stops_for_a_downgrade_during_the_end_of_the_upgrade_keeps_it_po
 
 #[test]
 fn a_single_server_waits_for_a_day_or_for_the_command() {
-    for format in 4..NEWEST {
-        let left = Left::of_format(format, "pools");
+    for left in left("killed") {
         let (_server, data) = (left.single(), left.data(1));
         assert!(status(&data)["level_rises_in_seconds"].as_u64().unwrap() > 86_000);
         for _ in 0..2 {

@@ -11,6 +11,7 @@ mod declared_tests;
 mod hosts;
 mod level_tests;
 mod maintained_tests;
+mod missing_member_tests;
 mod opening_tests;
 mod rotated_tests;
 
@@ -105,12 +106,18 @@ impl Left {
 
     /// Starts this build with the directories of three members.
     fn members(&self) -> Vec<Host> {
+        self.members_without(None)
+    }
+
+    /// The same, but the member at the place `missing` stays down.
+    fn members_without(&self, missing: Option<usize>) -> Vec<Host> {
         let start = |(place, address): (usize, &&str)| {
             let config = self.configure(place + 1, address);
             self.start(place + 1, &["--config", config.to_str().expect("a path made here")])
         };
         thread::scope(|scope| {
-            let members = MEMBER_ADDRESSES.iter().enumerate();
+            let members =
+                MEMBER_ADDRESSES.iter().enumerate().filter(|(at, _)| Some(*at) != missing);
             let starting: Vec<_> =
                 members.map(|member| scope.spawn(move || start(member))).collect();
             let started = starting.into_iter().map(|starting| starting.join());

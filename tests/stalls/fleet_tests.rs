@@ -28,7 +28,7 @@ impl CrowdedMember {
         stream.set_read_timeout(Some(PATIENCE)).expect("it is a socket");
         let mut member = Self { lines: BufReader::new(stream), agent };
         assert!(member.line().starts_with("trunk "));
-        member.send("TRUNK 1 1 65535\r\n");
+        member.send("TRUNK 1 1 65535\r\noffer 16\r\n0 0 0 -\r\nnotes\r\n");
         member.pong();
         member
     }
@@ -122,8 +122,5 @@ fn a_trunk_that_asks_is_told_when_another_member_fails() {
     assert!(asking.reply_line().expect("a pong comes").starts_with("pong "));
     cluster.kill(gone);
     while !next_view(&mut asking).contains(&down) {}
-    assert!(
-        other.is_silent_for(Duration::from_millis(50)),
-        "an older agent would not understand a view"
-    );
+    assert!(other.is_silent_for(Duration::from_millis(50)), "it has not asked for views");
 }

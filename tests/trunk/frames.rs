@@ -16,11 +16,21 @@ impl Trunk {
     }
 
     pub(super) fn over(client: Client) -> Self {
+        let mut trunk = Self::without_version(client);
+        trunk.report_version(env!("CARGO_PKG_VERSION"));
+        trunk
+    }
+
+    pub(super) fn without_version(client: Client) -> Self {
         let mut trunk = Self { client };
-        trunk.send("trunk 1\r\n");
+        trunk.send("trunk 2\r\n");
         let hello = trunk.frame();
         assert!(hello.starts_with("TRUNK 1 "), "{hello}");
         trunk
+    }
+
+    pub(super) fn report_version(&mut self, version: &str) {
+        self.ask(1, 1, &format!("note version {version}"));
     }
 
     pub(super) fn send(&mut self, text: &str) {

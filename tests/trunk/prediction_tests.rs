@@ -7,10 +7,7 @@ const OPEN_IN_EPOCH: u64 = 1 << 63;
 const PUT: &str = "put 0 0 60 1\r\nx";
 
 fn trunk_to(cluster: &Cluster) -> Trunk {
-    let mut trunk = Trunk { client: cluster.client(0) };
-    trunk.send("trunk 2\r\n");
-    assert!(trunk.frame().starts_with("TRUNK "));
-    trunk
+    Trunk::over(cluster.client(0))
 }
 
 /// Resumes a session that does not exist, as a client does whose opening was lost.

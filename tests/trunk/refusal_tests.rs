@@ -2,10 +2,30 @@
 
 use super::Trunk;
 use super::frames::token;
-use crate::support::{Server, Target};
+use crate::support::{Server, Target, wait_for_log};
 
 fn server() -> Server {
     Server::with_flags(Target::Beanpole, &[])
+}
+
+#[test]
+fn a_client_before_the_last_release_is_refused_and_the_log_names_the_upgrade() {
+    for version in [None, Some("0.5.0"), Some("unknown")] {
+        let mut server = server();
+        let mut old = Trunk::without_version(server.connect());
+        match version {
+            Some(version) => old.report_version(version),
+            None => old.send(&format!("open 1 {} 10000\r\n", token(1))),
+        }
+        assert!(old.client.reply_line().is_err(), "{version:?} is still connected");
+        wait_for_log(
+            || server.log(),
+            "do not serve clients before 0.6.0: upgrade beanpole on the client's host",
+        );
+        let mut supported = Trunk::without_version(server.connect());
+        supported.report_version("0.6.0");
+        supported.open(1, 1);
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ pub struct ClientsPage {
     pub clients: Vec<ClientStatus>,
     /// Whether others follow the last one.
     pub has_more: bool,
-    /// The members that are unreachable or older than 0.5.0. Their connections are missing.
+    /// The members that are unreachable. Their connections are missing.
     pub unanswered: Vec<u64>,
     /// For how long all other members have been running, seconds. Earlier contacts may be forgotten.
     pub observed_seconds: u64,
@@ -26,7 +26,7 @@ pub struct ClientStatus {
     pub address: Option<String>,
     /// `agent`, `operator`, `monitor`, `backup` or `client`.
     pub kind: String,
-    /// Its release. Those before 0.5.0 do not report it.
+    /// Its release. `None` until it has reported one.
     pub version: Option<String>,
     /// The time since its last connection ended, or 0 while it has one.
     pub last_contact_seconds: Option<u64>,

@@ -24,7 +24,7 @@ pub struct FinishedRequest {
     pub since: Option<u64>,
     /// It was deleted at this Unix time or earlier, seconds.
     pub until: Option<u64>,
-    /// It was reserved at least this often. Members before 0.6.0 ignore this condition.
+    /// It was reserved at least this often.
     pub attempts_min: u32,
     /// The order.
     pub sort: FinishedSort,
@@ -58,7 +58,7 @@ pub struct FinishedPage {
     pub next: Option<String>,
     /// The periods for which no member that was asked has records, the oldest first.
     pub gaps: Vec<Period>,
-    /// The members that could have filled a gap, but are unreachable or older than 0.5.0.
+    /// The members that could have filled a gap, but are unreachable.
     pub unanswered: Vec<u64>,
     /// False if recording is turned off at all members that were asked.
     pub is_recording: bool,

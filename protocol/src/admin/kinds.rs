@@ -7,7 +7,6 @@ macro_rules! kinds {
     ($(#[$doc:meta])* $kind:ident { $($(#[$variant_doc:meta])* $variant:ident = $name:literal,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum $kind {
             $($(#[$variant_doc])* $variant,)*
         }
@@ -94,10 +93,6 @@ kinds! {
         Anonymous = "anonymous",
         /// An upgrade is not finished.
         Upgrade = "upgrade",
-        /// Agents are older than 0.4.0.
-        OldAgents = "old-agents",
-        /// A host takes backups with an earlier release.
-        OldBackupHosts = "old-backup-hosts",
         /// A limit is nearly reached.
         Limits = "limits",
         /// A `move` or an `import` was interrupted.

@@ -5,18 +5,6 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-/// The [kinds of advice](super::AdviceKind) that 0.5.0 has. The list cannot grow, because its length is part of its type.
-pub const ADVICE_KINDS: [&str; 8] = [
-    "no-redundancy",
-    "formation",
-    "backup",
-    "removed-member",
-    "fleet-invitation",
-    "anonymous",
-    "upgrade",
-    "old-agents",
-];
-
 /// How members are added to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]

@@ -50,13 +50,13 @@ pub struct ClusterStatus {
     /// The transfers of `move` and `import` that have staged jobs. `jobs` does not count those.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transfers: Vec<TransferStatus>,
-    /// How the answering member was set up; `None` before 0.5.0.
+    /// How the answering member was set up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup: Option<Setup>,
     /// The advice about that setup. Unlike a problem, it does not mean that anything has failed.
     #[serde(default)]
     pub advisories: Vec<Problem>,
-    /// The problems that the member knows of, without testing its links. `None` before 0.6.0, and while it waits.
+    /// The problems that the member knows of, without testing its links. `None` while it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<Problem>>,
 }

@@ -32,7 +32,7 @@ pub struct TubesRequest {
     pub sort: TubeSort,
     /// `next` of the page before.
     pub after: Option<String>,
-    /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
+    /// The most items in this page, if less than [`PAGE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
 }
@@ -219,7 +219,7 @@ pub struct JobsRequest {
     pub sort: JobSort,
     /// `next` of the page before.
     pub after: Option<String>,
-    /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
+    /// The most items in this page, if less than [`PAGE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
 }
@@ -499,7 +499,7 @@ pub struct WorkerStatus {
     pub held: Vec<HeldJob>,
     /// How many it holds in all.
     pub held_count: u64,
-    /// For how long it has held the oldest of the listed jobs. Members before 0.5.0 do not report it.
+    /// For how long it has held the oldest of the listed jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_for: Option<u64>,
     /// The ids of the listed jobs that it holds beyond their TTR, under the rule `overrun`.

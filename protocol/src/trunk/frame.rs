@@ -9,7 +9,7 @@ use super::token::Token;
 /// The version of the frames. There is only one.
 pub const TRUNK_VERSION: u32 = 1;
 
-/// With `trunk 2`, a client accepts early replies. The frames are those of [`TRUNK_VERSION`].
+/// Clients ask for this version. It means the same as [`TRUNK_VERSION`], which the member names in its reply.
 pub const TRUNK_VERSION_EARLY: u32 = 2;
 
 /// The most commands of a session that are answered and not committed.

@@ -1,7 +1,7 @@
 //! Trunks: connections that many sessions share. A trunk carries frames of many channels, and each
 //! channel is a session that outlives the connection.
 //!
-//! A client begins with the line `trunk 1`. A member answers `TRUNK 1 <member> <bytes>`, any other
+//! A client begins with the line `trunk 2`. A member answers `TRUNK 1 <member> <bytes>`, any other
 //! server `UNKNOWN_COMMAND`. Then both directions carry frames. A frame is a line, and behind some
 //! lines a payload with the length that the line says. Numbers are decimal, without sign or leading
 //! zeros, with one space between words. docs/internals/PROTOCOL.md says what the frames mean.

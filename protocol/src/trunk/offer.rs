@@ -8,7 +8,7 @@ use crate::tube_name::TubeName;
 use crate::tube_pattern::TubePattern;
 
 /// With a ping of this number, a client asks for an [`Offer`], for another whenever it changes, and for
-/// [`ReservedStats`](super::ReservedStats). Members before 0.4.0 send only the pong.
+/// [`ReservedStats`](super::ReservedStats).
 pub const PING_FOR_OFFERS: u64 = u64::MAX - 1;
 
 /// The longest payload of an offer, bytes. Patterns that do not fit are left out, which only costs round trips.
@@ -20,7 +20,6 @@ pub const ANSWERED_OPEN_IN_EPOCH: u64 = 1 << 63;
 
 /// What a member offers to one trunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Offer {
     /// The Raft term in which the member leads; 0 if it does not.
     pub term: u64,

@@ -20,7 +20,7 @@ pub struct ReservedStats {
     pub job: u64,
     /// The time until its TTR expires, counted from a moment after the `reserve` was sent.
     pub time_left: Duration,
-    /// At least this much time has passed between the `reserve` and that moment. Members before 0.6.0 leave it at zero.
+    /// At least this much time has passed between the `reserve` and that moment.
     pub waited: Duration,
     /// Its age at that moment.
     age: Duration,

@@ -1,13 +1,12 @@
 //! The payload by which a client reports reservations that never reached its worker.
 //!
-//! It travels in a `do` frame just before `close`. An older member takes it for an unknown command, whose reply
-//! the closing client ignores, so it needs no new version of the frames.
+//! It travels in a `do` frame just before `close`.
 
 use std::fmt::Write;
 
 use bytes::Bytes;
 
-/// The most jobs in one report. With more, the line would be too long for an older member.
+/// The most jobs in one report. With more, it would not fit into a command line.
 pub const UNRECEIVED_JOBS_MAX: usize = 8;
 
 /// `unreceived <may_be_read> [<id> ..]`: no worker got these jobs, nor any job that a command after the frame's

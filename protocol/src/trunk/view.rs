@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use bytes::BytesMut;
 
 /// With a ping of this number, a client asks for a [`ClusterView`] before the pong, and for another whenever it changes.
-/// Members before 0.4.0 send only the pong, so asking costs no second connection.
 pub const PING_FOR_VIEWS: u64 = u64::MAX;
 
 /// The longest payload of a view, bytes.

@@ -29,7 +29,6 @@ pub mod leadership;
 pub mod lease;
 pub mod next_entry;
 pub mod outbox;
-pub mod prechecked;
 pub mod quorum_space;
 pub mod reachability;
 pub mod rollbacks;
@@ -44,11 +43,3 @@ pub use incarnation::{OwnIncarnation, Signature};
 pub use lease::{Lease, LeaseState};
 pub use outbox::Outbox;
 pub use timing::Timing;
-
-/// The paths under which 0.3.0 exports [`deferred_sync`].
-#[doc(hidden)]
-pub mod passing {
-    pub use crate::deferred_sync::{
-        has_only_deferrable_ops as has_only_passing_ops, may_defer_sync as is_passing,
-    };
-}

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use beanpole_queue::{Level, LogicalTime, Part, Queue};
+use beanpole_queue::{LogicalTime, Part, Queue};
 
 use super::idle_reserves::only_begin_waits;
 use super::inbox::Inbox;
@@ -20,9 +20,6 @@ const RESERVE_HOLD_MAX: Duration = Duration::from_millis(50);
 
 /// Reserves are not held in an entry with more ops, because each new op repeats the prediction for all of them.
 const RESERVE_HOLD_OPS_MAX: usize = 32;
-
-/// Members of earlier levels stop a reserve only once it is applied, so a held one could outlast its client.
-const RESERVE_HOLD_LEVEL: Level = Level(6);
 
 /// The parts of the next entry.
 #[derive(Default)]
@@ -85,7 +82,6 @@ impl NextEntry {
         let until = now.after(RESERVE_HOLD_MAX);
         let until = self.held_until.map_or(until, |earlier| earlier.min(until));
         let may_hold = now < until
-            && queue.level() >= RESERVE_HOLD_LEVEL
             && self.weight.ops <= RESERVE_HOLD_OPS_MAX
             && !inbox.is_awaited()
             && only_begin_waits(&self.parts, queue, now);
@@ -127,9 +123,8 @@ mod tests {
     fn queue(actions: Vec<Action>) -> Queue {
         let mut queue = Queue::new();
         let open = Part::Open { member: MEMBER, incarnation: Incarnation(1), grace_millis: 0 };
-        let levels = (2..=RESERVE_HOLD_LEVEL.0).map(|it| Part::Level { level: Level(it) });
-        let parts =
-            levels.chain([Part::Enrol { member: MEMBER }, open, part(1, actions)]).collect();
+        let level = Part::Level { level: beanpole_queue::Level::FLOOR };
+        let parts = vec![level, Part::Enrol { member: MEMBER }, open, part(1, actions)];
         queue.apply(&Batch { now: NOW, parts }, &mut Nobody);
         queue
     }

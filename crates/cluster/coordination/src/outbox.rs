@@ -7,7 +7,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -15,7 +14,7 @@ use tokio::sync::Notify;
 use super::ends::{End, is_end};
 use super::incarnation::{OwnIncarnation, Signature};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Action, ConnectionNumber, Incarnation, Level, Op, OpNumber, Part};
+use beanpole_queue::{Action, ConnectionNumber, Incarnation, Op, OpNumber, Part};
 use beanpole_system::memory::Memory;
 
 /// The most ops of one entry.
@@ -43,8 +42,6 @@ pub struct Outbox {
     ops: Mutex<Ops>,
     woken: Notify,
     sequenced_more: Notify,
-    /// The level in force in the applied state.
-    level: AtomicU32,
 }
 
 struct Ops {
@@ -122,25 +119,13 @@ impl Outbox {
     /// the log.
     pub fn new(incarnation: Arc<OwnIncarnation>, memory: Arc<Memory>) -> Self {
         let ops = Ops::new(incarnation.signature());
-        let level = AtomicU32::new(Level::FIRST.0);
         Self {
             incarnation,
             memory,
             ops: Mutex::new(ops),
             woken: Notify::new(),
             sequenced_more: Notify::new(),
-            level,
         }
-    }
-
-    /// Notes the level in force in the applied state.
-    pub fn set_level(&self, level: Level) {
-        self.level.store(level.0, Ordering::Release);
-    }
-
-    /// Whether all members can read `action`, so that it may go into the log.
-    pub fn admits(&self, action: &Action) -> bool {
-        action.level() <= Level(self.level.load(Ordering::Acquire))
     }
 
     /// Queues `op`. What waits here is bounded because each connection has a bounded number of

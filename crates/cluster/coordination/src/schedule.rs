@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use beanpole_protocol::admin::ScheduleStatus;
 use beanpole_protocol::{TubeName, TubeRules};
-use beanpole_queue::{Level, Part, Queue};
+use beanpole_queue::{Part, Queue};
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use croner::{Cron, JobType};
@@ -139,7 +139,7 @@ impl Schedule {
         if turn <= self.done_until(queue, &tube)? || minute > now {
             return None;
         }
-        Some(match self.zone != TimeZone::UTC && queue.level() >= Level::LOCAL_SCHEDULE_TIMES {
+        Some(match self.zone != TimeZone::UTC {
             true => Part::ScheduledInZone { tube, minute, local_minute: self.local_minute(turn)? },
             false => Part::Scheduled { tube, minute },
         })
@@ -371,7 +371,7 @@ mod tests {
 
     fn queue_in(zone: &str, schedule: &str, now: &str) -> Queue {
         let mut queue = Queue::new();
-        apply(&mut queue, vec![Part::Level { level: Level(3) }]);
+        apply(&mut queue, vec![Part::Level { level: beanpole_queue::Level::FLOOR }]);
         let mut rules = TubeRules::default();
         rules.change("schedule_zone", zone).expect(zone);
         rules.change("schedule", schedule).expect(schedule);
@@ -509,7 +509,6 @@ mod tests {
             for (before, after) in [(2, 1), (1, 2)] {
                 for failover in (6..12).map(|hour| format!("2027-01-01 {hour:02}:10")) {
                     let mut queue = queue_in("Europe/Berlin", schedule, start);
-                    apply(&mut queue, vec![Part::Level { level: Level(4) }]);
                     let mut runs = lead(&mut queue, before, (start, &failover));
                     runs.extend(lead(&mut queue, after, (&failover, end)));
                     assert_eq!(runs, expected, "{schedule}: {before} to {after} at {failover}");
@@ -521,7 +520,6 @@ mod tests {
     #[test]
     fn a_frequent_schedule_does_not_pause_for_other_time_zone_data() {
         let mut queue = queue_in("Europe/Berlin", "*/10 * * * *", "2027-01-01 00:00");
-        apply(&mut queue, vec![Part::Level { level: Level(4) }]);
         assert_eq!(lead(&mut queue, 2, ("2027-01-01 00:10", "2027-01-01 00:20")), ["02:10"]);
         assert_eq!(lead(&mut queue, 1, ("2027-01-01 00:20", "2027-01-01 00:30")), ["01:20"]);
     }

@@ -10,9 +10,6 @@ use beanpole_queue::{ConnectionNumber, CredentialBook, Deletion, LogicalTime, Ou
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadId(pub u64);
 
-#[doc(hidden)]
-pub use self::ReadId as Ask;
-
 /// Holds the client connections of this member.
 ///
 /// Its methods are called on the thread that applies entries, and must not block.

@@ -15,18 +15,30 @@ pub struct MemberInfo {
     pub version: String,
 }
 
-/// The first version that knows each level.
-const KNOWN_SINCE: [(Level, [u64; 3]); 6] = [
-    (Level(2), [0, 2, 0]),
-    (Level(3), [0, 3, 0]),
-    (Level(4), [0, 4, 0]),
-    (Level(5), [0, 5, 0]),
-    (Level(6), [0, 6, 0]),
-    (Level(7), [0, 7, 0]),
-];
+/// The first version that knows each level from the floor on.
+const KNOWN_SINCE: [(Level, [u64; 3]); 2] = [(Level::FLOOR, [0, 6, 0]), (Level::NEWEST, [0, 7, 0])];
 
-/// A newcomer of this version closes the link when it is asked for its version.
-pub const FIRST_VERSION: &str = "0.1.0";
+/// The oldest release that works with this one.
+pub const OLDEST_VERSION: &str = "0.6.0";
+
+/// An agent, a Rust client or a remote command is older than [`OLDEST_VERSION`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "members of beanpole {VERSION} do not serve clients before {OLDEST_VERSION}: upgrade beanpole on the client's \
+     host to {VERSION}"
+)]
+pub struct ClientTooOld;
+
+impl ClientTooOld {
+    /// Checks the version that a client has reported. The oldest ones report none.
+    ///
+    /// # Errors
+    ///
+    /// If it is too old.
+    pub fn check(version: Option<&str>) -> Result<(), Self> {
+        version.is_some_and(|it| known_by(it) >= Level::FLOOR).then_some(()).ok_or(Self)
+    }
+}
 
 /// A member is too old for the level of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +66,7 @@ impl TooOld {
     }
 }
 
-/// The greatest level that a version knows. Anything but a release is taken to know only the first.
+/// The greatest level that a version knows. Anything before the floor is taken to know only the first.
 pub fn known_by(version: &str) -> Level {
     let numbers: Vec<u64> = version.split('.').map_while(|number| number.parse().ok()).collect();
     let known = KNOWN_SINCE.iter().filter(|(_, since)| numbers[..] >= since[..]);

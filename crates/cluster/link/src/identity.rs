@@ -147,7 +147,7 @@ impl Purpose {
 pub struct Peer {
     /// Its id.
     pub member: u64,
-    /// The random id of its process; `None` before 0.3.0.
+    /// The random id of its process; `None` if its greeting has none.
     pub process: Option<u64>,
     /// What the link is for.
     pub purpose: Purpose,

@@ -67,8 +67,6 @@ pub use error::{DialError, LinkError, RejectReason};
 pub use expected::ExpectedMember;
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameDecoder, write_frame};
 pub use handshake::{LINK_BYTE, PROTOCOL_VERSION};
-#[doc(hidden)]
-pub use identity::LocalIdentity as Us;
 pub use identity::{LocalIdentity, Peer, Purpose, Secret, SecretError};
 pub use pool::{LinkPool, PoolLimits};
 pub use port::{Guests, HANDSHAKES_MAX, MemberPort};

@@ -60,7 +60,7 @@ impl Link {
         Self { process, ..self }
     }
 
-    /// The random id of the process at the other end; `None` before 0.3.0.
+    /// The random id of the process at the other end; `None` if its greeting has none.
     pub fn process(&self) -> Option<u64> {
         self.process
     }

@@ -53,7 +53,5 @@ pub use failures::FailureFigures;
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};
 pub use proposer::Stopped;
 pub use reads::ReadRequests;
-#[doc(hidden)]
-pub use session_host::ReadId as Ask;
 pub use session_host::{ReadId, SessionHost};
 pub use tube_times::TubeTimes;

@@ -357,7 +357,7 @@ impl Node {
         let reading = reads.run(cluster.read_index(), outbox, replica);
         let log = ReplicatedLog { raft: cluster.raft.clone(), log: cluster.log.clone() };
         let dead_after = cluster.timing.dead_after.as_millis();
-        let member = Arc::clone(&cluster);
+        let (member, leader) = (Arc::clone(&cluster), Arc::clone(&cluster));
         let proposer = Proposer {
             raft: cluster.raft.clone(),
             log: cluster.log.clone(),
@@ -367,6 +367,7 @@ impl Node {
             clock: Arc::clone(&cluster.clock),
             reachability: Arc::clone(&cluster.reachability),
             estimates: cluster.estimates(),
+            may_use_floor: Box::new(move || Box::pin(Arc::clone(&leader).may_use_floor())),
             has_majority: Box::new(move || member.leads_a_majority()),
             grace_millis: u32::try_from(dead_after).unwrap_or(u32::MAX),
         };
@@ -378,12 +379,13 @@ impl Node {
     }
 
     /// Completes when clients can be served: everything acknowledged before is applied, the log has
-    /// opened this member's incarnation, and the lease is valid. On a new server, the newest level
+    /// opened this member's incarnation, the level is at the floor or above, and the lease is valid. On a new server, the newest level
     /// is in force by then.
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
         let cluster = Arc::clone(&self.cluster);
         async move {
             cluster.replica.opened().await;
+            cluster.floor_is_reached().await;
             let mut lease = cluster.lease.watch();
             let valid = lease.wait_for(|state| *state == super::LeaseState::Valid);
             valid.await.expect("`cluster` keeps the lease");

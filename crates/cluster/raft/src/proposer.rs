@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
@@ -26,9 +27,8 @@ use beanpole_coordination::deferred_sync::{has_only_deferrable_ops, may_defer_sy
 use beanpole_coordination::inbox::Inbox;
 use beanpole_coordination::next_entry::NextEntry;
 use beanpole_coordination::outbox::Outbox;
-use beanpole_coordination::prechecked::Prechecked;
 use beanpole_coordination::reachability::Reachability;
-use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
+use beanpole_queue::{Batch, Level, LogicalTime, MemberId, Part};
 use beanpole_system::simulated::reached;
 use beanpole_wal::wal::WRITES_IN_FLIGHT_MAX;
 
@@ -82,8 +82,7 @@ const ADVANCE_LONG: Duration = Duration::from_millis(10);
 
 /// Estimates the logical time from the other members' clocks. Used if this member's own time is unknown or
 /// outdated.
-pub(super) type Estimates =
-    Arc<dyn Fn() -> futures_util::future::BoxFuture<'static, LogicalTime> + Send + Sync>;
+pub(super) type Estimates = Arc<dyn Fn() -> BoxFuture<'static, LogicalTime> + Send + Sync>;
 
 pub(super) struct Proposer {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
@@ -94,6 +93,8 @@ pub(super) struct Proposer {
     pub(super) clock: Arc<LogicalClock>,
     pub(super) reachability: Arc<Reachability>,
     pub(super) estimates: Estimates,
+    /// Whether the level is at [`Level::FLOOR`], or this leader's entries may raise it there.
+    pub(super) may_use_floor: Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>,
     /// Whether a quorum has recently acknowledged this leader.
     pub(super) has_majority: Box<dyn Fn() -> bool + Send + Sync>,
     /// How long the jobs of a member's previous incarnation stay reserved after its next one opens,
@@ -148,7 +149,7 @@ impl Proposer {
 
     /// Takes over as leader: waits until all entries of earlier terms are applied, resumes logical
     /// time from the previous leader, and opens the inbox. Returns `None` if leadership was lost
-    /// meanwhile.
+    /// meanwhile, or if the others are too old to follow this member.
     async fn take_over(&self, leader: LeaderId) -> Result<Option<Time>, Stopped> {
         while self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
             self.raft.is_initialized().await.map_err(|fatal| Stopped(fatal.to_string()))?;
@@ -156,6 +157,9 @@ impl Proposer {
                 return Ok(None);
             }
             tokio::time::sleep(RETRY).await;
+        }
+        if !(self.may_use_floor)().await {
+            return Ok(None);
         }
         let time = if self.clock.is_running() { Time::Known } else { Time::Estimated };
         let estimate = match time {
@@ -209,7 +213,6 @@ struct Term<'a> {
     away_at: Option<LogicalTime>,
     next: NextEntry,
     in_flight: VecDeque<Proposal>,
-    prechecked: Prechecked,
     proposed_at: LogicalTime,
     /// An entry that only advances time is in flight.
     is_advancing: bool,
@@ -238,7 +241,6 @@ impl<'a> Term<'a> {
             away_at: was_away.then_some(now),
             next: NextEntry::default(),
             in_flight: VecDeque::new(),
-            prechecked: Prechecked::default(),
             proposed_at: LogicalTime(0),
             is_advancing: false,
             paused_until: LogicalTime(0),
@@ -322,17 +324,6 @@ impl<'a> Term<'a> {
 
     /// The next batch to propose, and whether its only purpose is to advance time.
     fn next_batch(&mut self, now: LogicalTime) -> Option<(Batch, bool)> {
-        let Proposer { replica, outbox, .. } = self.proposer;
-        if self.away_at.is_none()
-            && replica.with_state(|state| self.prechecked.is_next(&state.queue))
-        {
-            if !self.in_flight.is_empty() {
-                return None;
-            }
-            let batch =
-                replica.with_state(|state| self.prechecked.next_batch(&state.queue, now))?;
-            return Some((batch, false));
-        }
         self.gather(now);
         let is_advance = self.away_at.is_none() && !self.is_next_due(now);
         let must_wait = self.is_advancing || now < self.paused_until;
@@ -340,10 +331,7 @@ impl<'a> Term<'a> {
             return None;
         }
         self.is_advancing |= is_advance;
-        let mut parts = self.parts();
-        if replica.with_state(|state| self.prechecked.take_from(&mut parts, &state.queue)) {
-            outbox.wake();
-        }
+        let parts = self.parts();
         (is_advance || !parts.is_empty()).then_some((Batch { now, parts }, is_advance))
     }
 
@@ -370,6 +358,10 @@ impl<'a> Term<'a> {
     /// Takes the parts of the next entry.
     fn parts(&mut self) -> Vec<Part> {
         let mut parts = self.next.take(&self.proposer.inbox);
+        // So whatever this version proposes is applied at the floor or above, and nothing else has to check for that.
+        if self.proposer.replica.with_state(|state| state.queue.level()) < Level::FLOOR {
+            parts.insert(0, Part::Level { level: Level::FLOOR });
+        }
         if self.away_at.is_some() {
             parts.insert(0, Part::Returned);
         }

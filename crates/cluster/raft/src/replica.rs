@@ -103,7 +103,6 @@ impl Replica {
         let (deadline, entry_at, applied_index) = {
             let state = state.lock();
             let applied_index = state.applied.map_or(0, |id| id.index);
-            outbox.set_level(state.queue.level());
             let (unread, host) = (applied_index + 1..log.last_index() + 1, Arc::clone(&host));
             let listener = Box::new(move |book: &_| host.credentials_logged(book));
             log.credentials().start(state.queue.credentials(), unread, listener);
@@ -412,7 +411,6 @@ impl Replica {
                 ) {
                     return false;
                 }
-                self.outbox.set_level(state.queue.level());
                 self.entry_at.store(state.queue.now().0, Ordering::Release);
                 self.entry_term.store(entry.log_id.leader_id.term, Ordering::Release);
                 self.deadline.store(deadline_of(&state.queue), Ordering::Release);
@@ -500,7 +498,6 @@ impl Replica {
         self.clock.follow_entry(applied.term, state.queue.now());
         self.clock.raise(state.queue.now());
         self.host.skipped_to(applied.index, state.queue.now(), self.clock.epoch_ms());
-        self.outbox.set_level(state.queue.level());
         self.deadline.store(deadline_of(&state.queue), Ordering::Release);
         self.entry_at.store(state.queue.now().0, Ordering::Release);
         self.entry_term.store(applied.term, Ordering::Release);

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use beanpole_json::{decode_request, encode_reply};
 use beanpole_protocol::admin::{Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request};
 
-/// How a remote caller's first request begins. Members before 0.5.0 ignore that field.
+/// How a remote caller's first request begins.
 pub(super) const VERSION_FIELD: &str = r#"{"client_version":""#;
 
 /// A connection is closed if it sends nothing, or does not read its reply, for this long.

@@ -432,7 +432,7 @@ impl Roster {
     /// The connection to the leader, if that can take another session now. A deposed leader may not know it yet.
     fn inviting_leader(&self) -> Option<&Arc<Trunk>> {
         let leader = self.trunks.iter().max_by_key(|trunk| trunk.leading_term())?;
-        let has_room = leader.offer().is_some_and(|offer| offer.has_room);
+        let has_room = leader.offer().has_room;
         (has_room && !leader.is_in_trouble() && leader.asking() < ASKING_MAX).then_some(leader)
     }
 

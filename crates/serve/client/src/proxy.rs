@@ -83,7 +83,7 @@ impl SessionState {
         let trunk = self.attachment.as_ref().map(|attachment| &attachment.trunk);
         let counted = match stats {
             Some(reply) => self.core.answer_stats_job(&reply),
-            None => self.core.push_or_answer(ask, trunk.and_then(|it| it.offer()).as_deref()),
+            None => self.core.push_or_answer(ask, trunk.map(|it| it.offer()).as_deref()),
         };
         if let (Some(frame), Some(trunk)) = (counted, trunk) {
             trunk.push_lazily(&frame);
@@ -96,9 +96,7 @@ impl SessionState {
             self.attachment.as_mut().filter(|it| !it.is_introduced && self.core.is_worker())
         {
             attachment.is_introduced = true;
-            let accepts_notes = attachment.trunk.accepts_notes();
-            if let Some(peer) = self.proxy.as_ref().and_then(|it| it.peer).filter(|_| accepts_notes)
-            {
+            if let Some(peer) = self.proxy.as_ref().and_then(|it| it.peer) {
                 attachment.trunk.push(&Note::Peer(peer).frame(attachment.channel));
             }
         }

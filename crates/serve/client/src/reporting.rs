@@ -1,4 +1,4 @@
-//! Sends a proxy's reports as notes, which members before 0.6.0 ignore. Nothing is sent while all is well.
+//! Sends a proxy's reports as notes. Nothing is sent while all is well.
 
 use beanpole_protocol::trunk::{ChannelNumber, Note};
 use beanpole_system::clock::since_boot;
@@ -13,7 +13,7 @@ impl Members {
         let connected = Vec::from_iter(trunks.iter().map(|trunk| trunk.id));
         let failing_addresses =
             self.sessions().iter().filter(|(_, sessions)| sessions.is_none()).count();
-        trunks.retain(|trunk| trunk.accepts_notes() && !trunk.is_silent());
+        trunks.retain(|trunk| !trunk.is_silent());
         let mut missing = self.view.borrow().members.clone();
         missing.retain(|member| !connected.contains(&member.id));
         if trunks.is_empty() {

@@ -159,7 +159,7 @@ impl SharedSession {
             return AttachOutcome::NotNeeded;
         }
         let Some(channel) = trunk.add(self) else { return AttachOutcome::ConnectionEnded };
-        let epoch = trunk.offer().and_then(|offer| offer.epoch);
+        let epoch = trunk.offer().epoch;
         let opening =
             epoch.and_then(|it| state.core.open_in_epoch(channel, trunk.job_size_max(), it));
         let is_usable = opening.is_some();
@@ -167,8 +167,8 @@ impl SharedSession {
         if is_usable || matches!(frame, ClientFrame::Open { .. }) {
             // Half of the lease, which leaves a wide margin for clocks that run at different rates.
             let until = boot_nanos() + u64::from(state.core.lease_millis()) * 1_000_000 / 2;
-            state.recent_until = trunk.answers_early.then_some(until);
-            state.opened_in = trunk.cluster;
+            state.recent_until = Some(until);
+            state.opened_in = Some(trunk.cluster);
         }
         state.attachment = Some(Attachment {
             trunk: Arc::clone(trunk),
@@ -427,7 +427,7 @@ impl SessionState {
     /// Prepares to open the session again, or a new one in its place, if its user cannot notice that.
     fn survive_lapse(&mut self, trunk: &Trunk) -> bool {
         // A recovered cluster has the jobs of its predecessor, but none of its sessions.
-        let is_same_cluster = self.opened_in.zip(trunk.cluster).is_none_or(|(old, new)| old == new);
+        let is_same_cluster = self.opened_in.is_none_or(|it| it == trunk.cluster);
         // Only a user who has asked to fail fast expects `INTERNAL_ERROR` instead of a closed connection.
         let may_renew = self.fails_fast() || !self.core.has_command_in_doubt();
         self.recent_until

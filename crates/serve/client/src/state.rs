@@ -29,7 +29,7 @@ use crate::Stream;
 pub(super) struct Members {
     /// By place. A place whose member has left is empty, and is used again.
     pub(super) addresses: watch::Sender<Vec<String>>,
-    /// What the members have last said about each other. It has no members until one of 0.4.0 or later is connected.
+    /// What the members have last said about each other. It has no members until one is connected.
     pub(super) view: watch::Sender<ClusterView>,
     /// See [`Client::fleet_size`](crate::Client::fleet_size).
     pub(super) fleet_size: AtomicU32,
@@ -98,19 +98,17 @@ pub(super) struct Trunk {
     pub(super) member: usize,
     /// The member's id in its cluster.
     pub(super) id: u64,
-    /// The id of that cluster; `None` if the member is older than 0.4.0.
-    pub(super) cluster: Option<u128>,
+    /// The id of that cluster.
+    pub(super) cluster: u128,
     /// Unique among the client's connections.
     pub(super) serial: u64,
-    /// The member's last offer; `None` if it is older than 0.4.0.
-    pub(super) offer: Mutex<Option<Arc<Offer>>>,
-    /// How many trunks the member has; 0 if it does not say.
+    /// The member's last offer.
+    pub(super) offer: Mutex<Arc<Offer>>,
+    /// How many trunks the member has.
     pub(super) crowd: AtomicU32,
     /// The unreached members that this one was last told of.
     pub(super) reported: Mutex<Vec<u64>>,
     pub(super) job_size_max: u32,
-    /// The member may reply before a commit.
-    pub(super) answers_early: bool,
     pub(super) stream: Stream,
     pub(super) output: Mutex<Output>,
     /// Wakes the task that writes: there is unsent output, or sessions wait for room.

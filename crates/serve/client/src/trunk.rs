@@ -60,18 +60,17 @@ impl Trunk {
     /// A connection to a member that has said that it carries sessions.
     /// Also returns the input that has arrived already.
     pub(super) fn new(member: usize, dialled: Dialled, members: &Members) -> (Arc<Self>, BytesMut) {
-        let Dialled { stream, member: id, job_size_max, answers_early, rest, view, offer } =
-            dialled;
+        let Dialled { stream, member: id, job_size_max, rest, view, offer } = dialled;
         let trunk = Arc::new(Self {
             id,
-            cluster: view.as_ref().map(|view| view.cluster),
+            cluster: view.cluster,
             serial: members.connections.fetch_add(1, Ordering::Relaxed),
-            offer: Mutex::new(offer.map(Arc::new)),
+            offer: Mutex::new(Arc::new(offer)),
             crowd: AtomicU32::new(0),
             reported: Mutex::default(),
             member,
             job_size_max,
-            answers_early,
+
             stream,
             output: Mutex::default(),
             writer: Notify::new(),
@@ -85,7 +84,7 @@ impl Trunk {
             is_refusing: AtomicBool::new(false),
             rounds: AtomicU32::new(0),
         });
-        trunk.take_view(members, view);
+        trunk.take_view(members, Some(view));
         (trunk, rest)
     }
 
@@ -93,21 +92,17 @@ impl Trunk {
         self.member
     }
 
-    pub(super) fn offer(&self) -> Option<Arc<Offer>> {
+    pub(super) fn offer(&self) -> Arc<Offer> {
         self.offer.lock().clone()
     }
 
     /// The Raft term in which the member says that it leads.
     pub(super) fn leading_term(&self) -> Option<u64> {
-        self.offer.lock().as_ref().map(|offer| offer.term).filter(|term| *term > 0)
+        Some(self.offer.lock().term).filter(|term| *term > 0)
     }
 
     pub(super) fn refuses_puts(&self) -> bool {
-        self.offer.lock().as_ref().is_some_and(|offer| offer.refuses_puts)
-    }
-
-    pub(super) fn accepts_notes(&self) -> bool {
-        self.offer.lock().as_ref().is_some_and(|offer| offer.accepts_notes)
+        self.offer.lock().refuses_puts
     }
 
     pub(super) fn crowd(&self) -> u32 {
@@ -278,7 +273,7 @@ impl Trunk {
         while let Some(incoming) = decoder.next_incoming(input)? {
             match incoming {
                 Incoming::Frame(frame) => self.take(members, frame),
-                Incoming::Offer(offer) => *self.offer.lock() = Some(Arc::new(offer)),
+                Incoming::Offer(offer) => *self.offer.lock() = Arc::new(offer),
                 Incoming::Stats(stats) => {
                     let Some(session) = self.session(stats.channel) else { continue };
                     session.keep_stats(stats);

@@ -178,15 +178,6 @@ impl Exchange {
         Ok(())
     }
 
-    /// The free space of the disk, bytes.
-    ///
-    /// # Errors
-    /// An error of the disk.
-    pub fn free_bytes(&self) -> Result<u64, StorageError> {
-        let Files { disk, dir, .. } = &*self.files;
-        disk.free_bytes(dir).context(Part::Run, "measure", dir)
-    }
-
     /// Reads a part of an existing file, to be sent.
     ///
     /// # Errors

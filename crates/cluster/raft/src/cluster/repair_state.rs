@@ -74,7 +74,7 @@ impl Obstacle {
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
                 "delete no data directory if all are damaged, because each member may have jobs that the others lack. While \
-                 they run, let the workers go on. But {LAST_RESORT}. If the others are intact, but older than 0.6.0, {replace}"
+                 they run, let the workers go on. But {LAST_RESORT}"
             ),
             Self::NoAnswer(_) => format!(
                 "start the other members, or check their logs. The repair then continues. If all of them were replaced \

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ChannelNumber, ClientFrame, ClientFrameDecoder, MemberFrame, Token,
+    ChannelNumber, ClientFrame, ClientFrameDecoder, ClusterView, MemberFrame, Note, Offer, Token,
 };
 use beanpole_protocol::{Command, CommandDecoder, Reply, Request};
 use bytes::{Bytes, BytesMut};
@@ -111,15 +111,13 @@ async fn serve(mut stream: TcpStream, state: Arc<Mutex<State>>, frozen: watch::R
             return;
         }
     }
-    // As a member of 0.2.0 answers.
-    if input == "trunk 2\r\n" {
-        return drop(stream.write_all(b"UNKNOWN_COMMAND\r\n").await);
-    }
-    assert_eq!(input, "trunk 1\r\n");
+    assert_eq!(input, "trunk 2\r\n");
     input.clear();
     thawed(frozen.clone()).await;
     let mut hello = BytesMut::new();
     Reply::Trunk { member: 1, job_size_max: SIZE_MAX }.encode(&mut hello);
+    Offer { accepts_notes: true, ..Offer::default() }.encode(&mut hello);
+    ClusterView::new(1, Vec::new()).encode(&mut hello);
     if stream.write_all(&hello).await.is_err() {
         return;
     }
@@ -194,6 +192,7 @@ impl State {
         channels: &mut HashMap<ChannelNumber, Token>,
     ) {
         match frame {
+            ClientFrame::Do { payload, .. } if Note::parse(&payload).is_some() => {}
             ClientFrame::Ping(number) => answer(out, MemberFrame::Pong(number)),
             ClientFrame::Open { channel, .. } | ClientFrame::Resume { channel, .. }
                 if self.is_full =>

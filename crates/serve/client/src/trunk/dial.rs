@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use beanpole_protocol::trunk::{
     ChannelNumber, ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
-    Note, OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, TRUNK_VERSION,
-    TRUNK_VERSION_EARLY, VIEW_BYTES_MAX,
+    Note, OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, TRUNK_VERSION_EARLY,
+    VIEW_BYTES_MAX,
 };
 use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
@@ -39,14 +39,10 @@ pub(crate) struct Dialled {
     pub member: u64,
     /// The longest body that it takes, in bytes.
     pub job_size_max: u32,
-    /// It may reply before a commit.
-    pub answers_early: bool,
     /// What came behind its answer.
     pub rest: BytesMut,
-    /// `None` from a member before 0.4.0.
-    pub view: Option<ClusterView>,
-    /// Likewise.
-    pub offer: Option<Offer>,
+    pub view: ClusterView,
+    pub offer: Offer,
 }
 
 /// Where another member has reached the one that is dialled. DNS caches may not know that address yet.
@@ -80,7 +76,7 @@ pub(crate) enum DialError {
     /// It does not know our token.
     #[error("authentication failed: the token is unknown to the member, or was revoked")]
     Denied,
-    /// It has no trunks: beanstalkd, or an older beanpole.
+    /// It has no trunks: beanstalkd, or a member that wants a token first.
     #[error(
         "authentication required (--token-file), or not a beanpole server: it replied {reply:?}"
     )]
@@ -88,6 +84,9 @@ pub(crate) enum DialError {
         /// Its answer.
         reply: Reply,
     },
+    /// It lacks what every supported release has.
+    #[error("the member runs a release of beanpole before 0.6.0: upgrade the members first")]
+    TooOld,
     /// It sends what is no frame.
     #[error("invalid frame from the member: {0}")]
     Frame(#[from] FrameError),
@@ -112,8 +111,7 @@ impl DialError {
 impl Hint {
     /// Without TLS, nothing else tells the member from another server with the same port.
     fn names(self, dialled: &Dialled) -> bool {
-        dialled.member == self.member
-            && dialled.view.as_ref().is_some_and(|view| view.cluster == self.cluster)
+        dialled.member == self.member && dialled.view.cluster == self.cluster
     }
 }
 
@@ -179,20 +177,13 @@ async fn open<F: Future<Output = io::Result<Stream>>>(
     connect: impl Fn() -> F,
     security: &Security,
 ) -> Result<Dialled, DialError> {
-    let open = async |version| {
-        let mut stream = connect().await?;
-        if let Some(credentials) = &security.credentials
-            && !prove(&mut stream, credentials).await?
-        {
-            stream = connect().await?;
-        }
-        introduce(stream, version).await
-    };
-    match open(TRUNK_VERSION_EARLY).await {
-        // Members before 0.3.0 lack that version, and accept `trunk` only as the first command.
-        Err(DialError::NoTrunks { .. }) => open(TRUNK_VERSION).await,
-        dialled => dialled,
+    let mut stream = connect().await?;
+    if let Some(credentials) = &security.credentials
+        && !prove(&mut stream, credentials).await?
+    {
+        stream = connect().await?;
     }
+    introduce(stream).await
 }
 
 /// Says who we are. Returns false if the member does not ask for it, and so takes no trunk on this connection.
@@ -209,9 +200,9 @@ async fn prove(stream: &mut Stream, credentials: &Credentials) -> Result<bool, D
     }
 }
 
-async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialError> {
+async fn introduce(mut stream: Stream) -> Result<Dialled, DialError> {
     let mut line = BytesMut::new();
-    Command::Trunk { version }.encode(&mut line);
+    Command::Trunk { version: TRUNK_VERSION_EARLY }.encode(&mut line);
     stream.write_all(&line).await?;
     let mut decoder = ReplyDecoder::new(0);
     let mut rest = BytesMut::with_capacity(1024);
@@ -219,23 +210,12 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
         match decoder.next_reply(&mut rest)? {
             Some(Reply::Trunk { member, job_size_max }) => {
                 let (view, offer) = wait_until_it_keeps_up(&mut stream, &mut rest).await?;
-                if offer.as_ref().is_some_and(|offer| offer.accepts_notes) {
-                    line.clear();
-                    Note::Version(env!("CARGO_PKG_VERSION").to_owned())
-                        .frame(ChannelNumber(1))
-                        .encode(&mut line);
-                    stream.write_all(&line).await?;
-                }
-                let answers_early = version == TRUNK_VERSION_EARLY;
-                return Ok(Dialled {
-                    stream,
-                    member,
-                    job_size_max,
-                    answers_early,
-                    rest,
-                    view,
-                    offer,
-                });
+                line.clear();
+                Note::Version(env!("CARGO_PKG_VERSION").to_owned())
+                    .frame(ChannelNumber(1))
+                    .encode(&mut line);
+                stream.write_all(&line).await?;
+                return Ok(Dialled { stream, member, job_size_max, rest, view, offer });
             }
             Some(reply) => return Err(DialError::NoTrunks { reply }),
             None => {}
@@ -249,7 +229,7 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
 async fn wait_until_it_keeps_up(
     stream: &mut Stream,
     rest: &mut BytesMut,
-) -> Result<(Option<ClusterView>, Option<Offer>), DialError> {
+) -> Result<(ClusterView, Offer), DialError> {
     let mut line = BytesMut::new();
     ClientFrame::Ping(PING_FOR_OFFERS).encode(&mut line);
     ClientFrame::Ping(PING_FOR_VIEWS).encode(&mut line);
@@ -260,7 +240,8 @@ async fn wait_until_it_keeps_up(
     loop {
         match decoder.next_incoming(rest)? {
             Some(Incoming::Frame(MemberFrame::Pong(PING_FOR_VIEWS))) => {
-                return Ok((decoder.take_view(), offer));
+                let offer = offer.filter(|it: &Offer| it.accepts_notes);
+                return decoder.take_view().zip(offer).ok_or(DialError::TooOld);
             }
             Some(Incoming::Offer(newest)) => offer = Some(newest),
             Some(_) => {}

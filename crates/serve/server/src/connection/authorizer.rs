@@ -32,8 +32,6 @@ pub(super) struct Authorizer {
     may_put: bool,
     /// It may work on all watched tubes.
     may_reserve: bool,
-    /// The cluster's level lets reserves carry the permitted tubes.
-    may_scope: bool,
 }
 
 /// What a command requires: any one of `rights`, on the tubes that `place` selects.
@@ -141,7 +139,7 @@ impl fmt::Display for Need {
 
 impl Authorizer {
     pub(super) fn new(access: Arc<Access>) -> Self {
-        Self { access, may_put: false, may_reserve: false, may_scope: false }
+        Self { access, may_put: false, may_reserve: false }
     }
 
     /// The name of the client.
@@ -214,7 +212,7 @@ impl Authorizer {
     }
 
     /// Adds the permitted tubes to an action on a job. `queue` may be stale, because apply checks again.
-    /// Returns `None` if the job is not in a permitted tube there, or the cluster's level is too low.
+    /// Returns `None` if the job is not in a permitted tube there.
     pub(super) fn scoped(&self, need: &Need, action: &Action, queue: &Queue) -> Option<Action> {
         let (command, job) = match *action {
             Action::Delete { job } => (JobCommand::Delete, job),
@@ -223,22 +221,14 @@ impl Authorizer {
             _ => return None,
         };
         let tubes = self.access.scope(need.rights, queue.tube_of_job(job)?, SCOPE_BYTES_MAX)?;
-        Some(Action::Scoped { command, job, tubes }).filter(|it| it.level() <= queue.level())
-    }
-
-    /// Starts to [restrict](Self::restrict) reserves once `admits` accepts the result.
-    pub(super) fn follow_level(&mut self, admits: impl FnOnce(&Action) -> bool) {
-        self.may_scope =
-            self.may_scope || admits(&self.reserve_within(Wait::Forever, false, false));
+        Some(Action::Scoped { command, job, tubes })
     }
 
     /// Adds the permitted tubes to a reserve. A watched tube can become a pool at any time, even during the wait.
     pub(super) fn restrict(&self, action: Action) -> Action {
         match action {
-            Action::Reserve { wait, half_closed } if self.may_scope => {
-                self.reserve_within(wait, half_closed, false)
-            }
-            Action::ReserveIgnoringDefault { wait, half_closed } if self.may_scope => {
+            Action::Reserve { wait, half_closed } => self.reserve_within(wait, half_closed, false),
+            Action::ReserveIgnoringDefault { wait, half_closed } => {
                 self.reserve_within(wait, half_closed, true)
             }
             other => other,
@@ -274,8 +264,7 @@ impl Authorizer {
                 let ignoring = Action::ReserveIgnoringDefault { wait, half_closed };
                 let watched = context.watched(queue);
                 self.report_forbidden_pool(&watched, queue, context.local);
-                (ignoring.level() <= queue.level() && self.lacks_only_default(&watched))
-                    .then_some(ignoring)
+                self.lacks_only_default(&watched).then_some(ignoring)
             }
             _ => self.scoped(need, action, queue),
         };

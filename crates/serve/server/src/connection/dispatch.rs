@@ -107,12 +107,11 @@ pub(super) fn end_of(
         server.if_early(|queue| pipeline.early_end(queue, server.session(pipeline.connection())));
     let Unreceived { jobs, from_reservation, after_command, .. } = &unreceived;
     let withdraws = !jobs.is_empty() || from_reservation.is_some() || after_command.is_some();
-    let withdrawal = withdraws
-        .then(|| Action::End { is_by_client: by_client, unreceived: Box::new(unreceived) })
-        .filter(|action| server.admits(action));
-    early
-        .or(withdrawal)
-        .unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
+    early.unwrap_or_else(|| match (withdraws, by_client) {
+        (true, _) => Action::End { is_by_client: by_client, unreceived: Box::new(unreceived) },
+        (false, true) => Action::Leave,
+        (false, false) => Action::Close,
+    })
 }
 
 /// Handles a request that is not a put, or a put that was admitted.
@@ -128,8 +127,6 @@ impl Dispatcher<'_> {
         let name = command.name();
         tracing::trace!(command = name.as_str());
         match Action::try_from(command) {
-            // The level is too low, so reply like an older member that does not know the command.
-            Ok(action) if !self.server.admits(&action) => self.answer(Reply::UnknownCommand, None),
             Ok(action) => match self.pipeline.repeated(&action) {
                 Some(reply) => self.answer(reply, Some(name)),
                 None => self.op(name, action),
@@ -140,10 +137,9 @@ impl Dispatcher<'_> {
                 self.answer(Reply::Keyed, None);
             }
             // Only the first command of a connection can make it a trunk. Later the command is unknown.
-            Err(Command::Trunk { version: version @ (TRUNK_VERSION | TRUNK_VERSION_EARLY) })
+            Err(Command::Trunk { version: TRUNK_VERSION | TRUNK_VERSION_EARLY })
                 if self.pipeline.is_fresh() =>
             {
-                self.pipeline.allow_early(version == TRUNK_VERSION_EARLY);
                 return Dispatched::BecomesTrunk;
             }
             Err(Command::Trunk { .. }) => self.answer(Reply::UnknownCommand, None),
@@ -178,10 +174,6 @@ impl Dispatcher<'_> {
             && matches!(self.pipeline.identity, Identity::Unasked | Identity::Relayed(_))
         {
             self.identify();
-        }
-        if let (Action::Reserve { .. }, Some(authorizer)) = (&action, &mut self.pipeline.authorizer)
-        {
-            authorizer.follow_level(|action| self.server.admits(action));
         }
         if let (Some(need), Some(authorizer)) = (&self.need, self.pipeline.authorizer())
             && let Some(scoped) = self.server.try_read_local(|queue| {
@@ -219,18 +211,16 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Prepares the op that identifies the worker, if the cluster's level allows it.
+    /// Prepares the op that identifies the worker.
     fn identify(&mut self) {
         let Self { server, pipeline, .. } = self;
-        if server.admits(&Action::Identify(Peer::default())) {
-            let address =
-                server.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
-            let peer = Peer::new(
-                pipeline.authorizer().map(Authorizer::name),
-                pipeline.identity.address(address),
-            );
-            pipeline.identity = Identity::Due(Box::new(peer));
-        }
+        let address =
+            server.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
+        let peer = Peer::new(
+            pipeline.authorizer().map(Authorizer::name),
+            pipeline.identity.address(address),
+        );
+        pipeline.identity = Identity::Due(Box::new(peer));
     }
 
     fn refuse(&mut self, refusal: Refusal) {

@@ -177,10 +177,6 @@ impl Host {
 }
 
 impl Contact {
-    pub(crate) fn version(&self) -> Option<String> {
-        self.host.lock().version.clone()
-    }
-
     pub(crate) fn set_version(&self, version: &str) {
         self.host.lock().version =
             Some(version.chars().filter(char::is_ascii_graphic).take(VERSION_MAX).collect());

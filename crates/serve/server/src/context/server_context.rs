@@ -28,7 +28,7 @@ use beanpole_finished::Position;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
+    ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
     SessionId,
 };
 use beanpole_raft::{
@@ -37,6 +37,7 @@ use beanpole_raft::{
 };
 use beanpole_system::memory::Memory;
 use beanpole_system::periodic;
+use beanpole_system::throttle::Throttle;
 
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
 /// memory, and refuses puts until enough is free.
@@ -80,6 +81,8 @@ pub(crate) struct ServerContext {
     pub(crate) clients: Clients,
     /// What trunks are told about the cluster.
     pub(crate) views: Views,
+    /// Limits the log messages about clients that are too old, which reconnect all the time.
+    pub(crate) old_client_log: Throttle,
     /// The hosts that have connected.
     pub(crate) contacts: Contacts,
     /// Finished jobs and graphs.
@@ -125,6 +128,7 @@ impl ServerContext {
             state: opened.state(),
             local: LocalCounters::new(),
             views: Views::default(),
+            old_client_log: Throttle::default(),
             contacts: Contacts::default(),
             recorder,
             draining: AtomicBool::new(false),
@@ -163,11 +167,6 @@ impl ServerContext {
         self.incarnation.member().0
     }
 
-    /// Whether the cluster's level allows `action` in the log, which means that all members can decode it.
-    pub(crate) fn admits(&self, action: &Action) -> bool {
-        self.outbox.admits(action)
-    }
-
     /// Reads the local queue without asking the leader. It may be stale, so the result is only a hint.
     /// Returns `None` while an entry is being applied.
     pub(crate) fn try_read_local<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
@@ -185,9 +184,8 @@ impl ServerContext {
     pub(crate) async fn follow_cluster(&self, member: Administration) {
         let all = vec![TubePattern::new("*").expect("it is a pattern")];
         loop {
-            let mut offer = Offer::default();
-            (offer.usable, offer.workable) = (all.clone(), all.clone());
-            offer.accepts_notes = true;
+            let (usable, workable) = (all.clone(), all.clone());
+            let mut offer = Offer { usable, workable, accepts_notes: true, ..Offer::default() };
             offer.refuses_puts = self.is_draining() || !self.facts.storage.has_room();
             if let Some(term) = member.leading_term().filter(|_| !self.is_stopping()) {
                 offer.term = term;
@@ -347,15 +345,6 @@ impl ServerContext {
         self.memory.set_careful(false);
         self.recovering.store(false, Ordering::Relaxed);
         tracing::info!(target: "beanpole", "memory is available: accepting jobs again");
-    }
-
-    /// The action for a session that its client has ended. Lower levels have only `Close`, which does not record who
-    /// ended it.
-    pub(crate) fn end_by_client(&self) -> Action {
-        match self.admits(&Action::Leave) {
-            true => Action::Leave,
-            false => Action::Close,
-        }
     }
 
     /// Sends the op that ends a session, if it needs one.

@@ -17,7 +17,7 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, Invitation, MemberAddresses, Reply, Request, SecretText,
     TokenStatus,
 };
-use beanpole_queue::{Credential, CredentialBook, CredentialsChange, Level, Part};
+use beanpole_queue::{Credential, CredentialBook, CredentialsChange, Part};
 use beanpole_raft::{Refusal, Scope};
 use beanpole_system::text::hex;
 use beanpole_tls::fingerprint;
@@ -66,14 +66,6 @@ impl Operator {
                 let hash = declared.or_else(|| book.entries.get(name).map(|it| it.hash));
                 self.certify(name, hash, signing_request)?
             }
-            // The leader may not know the request that names an issuer.
-            AccessRequest::NewTokenBy { name, hash, allow, .. }
-                if !self.records_issuers().await =>
-            {
-                let (hash, allow) = (hash.clone(), allow.clone());
-                let request = AccessRequest::NewToken { name: name.clone(), hash, allow };
-                return self.new_token(name, &request).await;
-            }
             AccessRequest::NewToken { name, .. } | AccessRequest::NewTokenBy { name, .. } => {
                 return self.new_token(name, &request).await;
             }
@@ -95,9 +87,7 @@ impl Operator {
             AccessRequest::SetPermissions { name, is_dry_run, .. } => {
                 return self.set_permissions(name, *is_dry_run, &request).await;
             }
-            AccessRequest::Invite(invitation) => return self.invite(invitation, &request).await,
-            AccessRequest::InviteFleet { invitation, .. } => {
-                self.member.require_members(Level::CREDENTIAL_ISSUERS).await?;
+            AccessRequest::Invite(invitation) | AccessRequest::InviteFleet { invitation, .. } => {
                 return self.invite(invitation, &request).await;
             }
             AccessRequest::Redeem { invitation, claim, signing_request } => {
@@ -109,14 +99,6 @@ impl Operator {
             }
         };
         Ok(Reply::Access(reply))
-    }
-
-    /// A level never falls, so only a low one needs a read barrier.
-    async fn records_issuers(&self) -> bool {
-        if self.member.level() < Level::CREDENTIAL_ISSUERS {
-            self.member.observe(Scope::NOTHING).await;
-        }
-        self.member.level() >= Level::CREDENTIAL_ISSUERS
     }
 
     async fn new_token(&self, name: &str, request: &AccessRequest) -> Result<Reply, Refusal> {
@@ -157,7 +139,6 @@ impl Operator {
             now: self.wall_seconds(),
             logical_seconds: self.logical_seconds(),
             serving_seconds: self.serving_seconds.load(Ordering::Relaxed),
-            level: self.member.level(),
             is_in_file: &|name| self.names().is_some_and(|it| it.is_in_file(name)),
             issuer_in_file: &|name| self.names()?.issuer_in_file(name),
             derived_hash: &|name| self.derived_secret(name).ok().map(|it| hash(&it.0)),
@@ -178,7 +159,6 @@ impl Operator {
         &self,
         request: &AccessRequest,
     ) -> Result<Result<String, Reply>, Refusal> {
-        self.member.require_members(Level::CREDENTIALS).await?;
         match self.member.ask_leader(&Request::Access(request.clone()), true).await? {
             Reply::Done { text } => {
                 // The caller may use the result at this member at once.
@@ -241,7 +221,6 @@ impl Operator {
             }
             (false, None) => return Ok(Reply::refused("this join token is not for a member")),
         }
-        self.member.require_members(Level::CREDENTIALS).await?;
         self.decide(&book, request)?;
         let name = match self.at_leader(request).await {
             Ok(Ok(name)) => name,

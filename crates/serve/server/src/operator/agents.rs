@@ -5,10 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::state::Operator;
 use crate::context::AgentLink;
 use beanpole_protocol::admin::{AdviceKind, Agents, Reply, ShareRequest};
-use beanpole_queue::Level;
-
-/// Below this level, a member may be too old to name its agents, so that only their reports count.
-const ALL_TELL: Level = Level(6);
 
 /// The most agents that a problem or a check names.
 const NAMED_MAX: usize = 5;
@@ -42,7 +38,7 @@ impl Operator {
         Agents::first(tokens.len(), tokens.into_iter())
     }
 
-    /// The others are asked for their agents, because a report takes 30 s, and agents before 0.6.0 send none. The
+    /// The others are asked for their agents, because a report takes 30 s. The
     /// reports tell hosts apart that share a token. Addresses cannot, since each member may see another one.
     pub(super) async fn dependent_agents(&self) -> Agents {
         let all = self.server.contacts.agents(|_| true);
@@ -51,7 +47,6 @@ impl Operator {
             let missing = match reply {
                 _ if self.drains_unlike_this_one(member) => continue,
                 Some(Reply::Agents(connected)) => missing_tokens(&all, member, &connected.names),
-                _ if self.member.level() < ALL_TELL && self.is_up(member) => BTreeSet::new(),
                 _ => continue,
             };
             dependent.retain(|it| it.unreached.contains(&member) || missing.contains(&it.token));

@@ -12,7 +12,7 @@ use beanpole_protocol::admin::{
 };
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{
-    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Take,
+    Body, CommandStart, JobId, JobWalk, LogicalTime, OperatorAction, OperatorOutcome, Take,
 };
 use beanpole_raft::{Refusal, until};
 
@@ -61,14 +61,11 @@ impl Operator {
         if !is_retry
             && matches!(&request, Request::ChangeJobs(step) if step.selection.failed.is_some())
         {
-            // A leader of 0.2.0 would ignore the condition, and no precondition checks it.
+            // No precondition checks this condition.
             return Err(Refusal::Request("only a retry can select failed jobs".to_owned()));
         }
-        let level = if is_retry { Level::FAILURE_RECORDS } else { Level::OPERATOR_CHANGES };
-        self.member.require_members(level).await?;
         if let Request::ChangeJobs(step) = &mut request
             && step.after.is_none()
-            && self.member.level() >= Level::PRECONDITIONS
         {
             let start = start_request(step);
             match self.member.ask_leader(&start, is_repeatable(&start)).await? {
@@ -77,13 +74,10 @@ impl Operator {
             }
         }
         let is_repeatable = is_repeatable(&request);
-        let request =
-            match (request, operator.filter(|_| self.member.level() >= Level::NAMED_OPERATORS)) {
-                (Request::ChangeJobs(step), Some(operator)) => {
-                    Request::ChangeJobsBy { step, operator }
-                }
-                (request, _) => request,
-            };
+        let request = match (request, operator) {
+            (Request::ChangeJobs(step), Some(operator)) => Request::ChangeJobsBy { step, operator },
+            (request, _) => request,
+        };
         self.member.ask_leader(&request, is_repeatable).await
     }
 
@@ -194,7 +188,7 @@ impl Operator {
             self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
         self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
         let is_unknown = names.is_empty();
-        if is_unknown && self.member.level() >= Level::OPERATOR_PAUSES {
+        if is_unknown {
             names.extend(pattern.name());
         }
         for tubes in names.chunks(STEP_MAX) {
@@ -292,7 +286,7 @@ async fn change_all<F: Future<Output = Result<OperatorOutcome, Refusal>>>(
     Ok(changed)
 }
 
-/// Splits a cursor into the position of the walk and the start of the command, which cursors of 0.2.0 lack. A
+/// Splits a cursor into the position of the walk and the start of the command. A
 /// malformed cursor is returned whole, for the walk to reject.
 fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
     let split = || {

@@ -11,7 +11,7 @@ mod tests;
 
 use self::draft::{Draft, credential};
 use beanpole_protocol::admin::AccessRequest;
-use beanpole_queue::{CredentialBook, CredentialsChange, TokenRecord};
+use beanpole_queue::{CredentialBook, CredentialKind, CredentialsChange, TokenRecord};
 
 pub(super) use self::draft::{
     FLEET_ENTRIES_MAX, Facts, RECORDS_PER_LIMIT, idle_of, is_issuer, is_stale, uses_left,
@@ -67,7 +67,7 @@ fn new_token(
 ) -> Result<String, String> {
     let mut record = TokenRecord::default();
     record.issuers.push(draft.issuer(issuer)?);
-    let kind = draft.token_kind(record);
-    draft.add(name, credential(hash, allow, kind, draft.facts)?)?;
+    let kind = CredentialKind::IssuedToken(record);
+    draft.add(name, credential(hash, allow, kind)?)?;
     Ok(name.to_owned())
 }

@@ -16,10 +16,6 @@ use beanpole_system::task;
 pub(super) const BACKED_UP: &str = "backed-up";
 /// The number of members that had been removed when the last rotation began.
 pub(super) const ROTATED: &str = "rotated";
-/// Before the name of a token: the release with which its holder last began a backup.
-pub(super) const BACKUP_HOST: &str = "version-of:";
-/// Of more backup hosts, those with the oldest notes are forgotten until their next backup.
-const BACKUP_HOSTS_MAX: usize = 16;
 
 /// The id of the cluster, and then a line with the key, the version and the value of each note.
 const FILE: &str = "advice";
@@ -71,21 +67,12 @@ impl Notes {
     pub(super) async fn merge(&self, mut others: SetupNotes) {
         {
             let mut own = self.notes.lock();
-            let is_known = |key: &str| {
-                AdviceKind::NAMES.contains(&key)
-                    || [BACKED_UP, ROTATED].contains(&key)
-                    || key.starts_with(BACKUP_HOST)
-            };
+            let is_known =
+                |key: &str| AdviceKind::NAMES.contains(&key) || [BACKED_UP, ROTATED].contains(&key);
             others.retain(|key, note| {
                 is_known(key) && note.1.len() <= VALUE_BYTES_MAX && own.get(key) < Some(note)
             });
             own.extend(others.clone());
-            let hosts = own.iter().filter(|(key, _)| key.starts_with(BACKUP_HOST));
-            let mut hosts = Vec::from_iter(hosts.map(|(key, note)| (note.0, key.clone())));
-            hosts.sort();
-            for (_, key) in hosts.iter().rev().skip(BACKUP_HOSTS_MAX) {
-                own.remove(key);
-            }
         }
         let Some((disk, dir)) = self.place.clone().filter(|_| !others.is_empty()) else { return };
         let _alone = self.saving.lock().await;

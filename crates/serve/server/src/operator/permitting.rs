@@ -9,7 +9,7 @@ use super::credentials::{LISTED_MAX, add_consequences, permissions_report, revoc
 use super::state::{Operator, SLICE_PAUSE};
 use crate::access::Right;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply};
-use beanpole_queue::{CredentialsChange, Level, Queue};
+use beanpole_queue::{CredentialsChange, Queue};
 use beanpole_raft::Refusal;
 
 /// The most sessions that are read without a pause.
@@ -43,12 +43,8 @@ impl Operator {
         if !report.lost.is_empty() {
             self.find_closed_workers(&change, &mut report).await;
         }
-        if !is_dry_run {
-            // An older leader would not understand the request.
-            self.member.require_members(Level::PERMISSION_CHANGES).await?;
-            if let Err(refused) = self.at_leader(request).await? {
-                return Ok(refused);
-            }
+        if !is_dry_run && let Err(refused) = self.at_leader(request).await? {
+            return Ok(refused);
         }
         Ok(Reply::Access(AccessReply::PermissionsSet(report)))
     }

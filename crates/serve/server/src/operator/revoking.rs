@@ -6,7 +6,6 @@ use super::access::is_declared_name;
 use super::credentials::{nothing_to_revoke, revocation};
 use super::state::Operator;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Contact, Reply, Request};
-use beanpole_queue::Level;
 use beanpole_raft::Refusal;
 
 /// How often the leader is asked whether the reachable members have a revocation, and the pause in between.
@@ -31,22 +30,9 @@ impl Operator {
             }));
         };
         report.open.retain(|it| self.outdated_fleet(it, &book.entries[it]).is_none());
-        // A leader of 0.3.0 knows only the plain request.
-        let request = match all {
-            true => {
-                self.member.require_members(Level::CREDENTIAL_ISSUERS).await?;
-                AccessRequest::Retire { name: name.to_owned(), all }
-            }
-            false => AccessRequest::Revoke { name: name.to_owned() },
-        };
+        let request = AccessRequest::Retire { name: name.to_owned(), all };
         if let Err(refused) = self.at_leader(&request).await? {
             return Ok(refused);
-        }
-        // An older leader ends less than this version would.
-        let after = self.current_credentials().await;
-        if after.version > book.version {
-            let kept = report.cancelled.extract_if(.., |it| after.entries.contains_key(it));
-            report.open.extend(kept);
         }
         report.members_behind = self.members_behind().await;
         Ok(Reply::Access(AccessReply::Revoked(report)))

@@ -31,7 +31,7 @@ impl Operator {
     }
 
     /// Whether the leader hears another member, as far as this one can know.
-    pub(super) fn is_up(&self, member: u64) -> bool {
+    fn is_up(&self, member: u64) -> bool {
         let status = self.member.read(|queue, _| queue.member(MemberId(member)));
         self.server.may_answer() && status.is_some_and(|it| it.is_heard && !it.is_over)
     }

@@ -3,18 +3,16 @@
 use super::state::Operator;
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{Reply, Request, STAGING_ITEMS_MAX, StagingReply, StagingRequest};
-use beanpole_queue::{Level, OperatorAction, TransferStep};
+use beanpole_queue::{OperatorAction, TransferStep};
 use beanpole_raft::Refusal;
 
 impl Operator {
     pub(super) async fn staging(&self, request: StagingRequest) -> Result<Reply, Refusal> {
         // A command acts on these answers, so none may be stale. The leader sees to that for a step.
-        if !matches!(request, StagingRequest::Step { .. }) || self.member.level() < Level::TRANSFERS
-        {
+        if !matches!(request, StagingRequest::Step { .. }) {
             self.member.require_current().await?;
         }
         Ok(Reply::Staging(match request {
-            _ if self.member.level() < Level::TRANSFERS => StagingReply::Unavailable,
             StagingRequest::List => StagingReply::List {
                 transfers: self.member.read(|queue, now| queue.transfers(now)),
             },

@@ -23,7 +23,7 @@ impl Queue {
     }
 
     /// The action, restricted to the jobs that meet the precondition at the time `now`.
-    pub fn restrict(
+    pub(crate) fn restrict(
         &self,
         action: &OperatorAction,
         precondition: &Precondition,

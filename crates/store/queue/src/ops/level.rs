@@ -1,13 +1,12 @@
 //! The level: one number that says which rules of the queue are in force.
 //!
-//! During an upgrade, members of several versions work side by side, and all of them must come to the
-//! same state. So the level in the state chooses between an old rule and a new one, and whether a
-//! record is written that older versions do not understand: `if self.level >= Level::FAILURE_RECORDS`.
-//! The leader raises the level when all members know the next one.
+//! All members must come to the same state, whichever version they run, and an old log must replay as it did.
+//! So the level in the state chooses between an old rule and a new one: `if self.level >= Level::FAILURE_RECORDS`.
+//! New entries are written only from [`Level::FLOOR`], and the leader raises the level when all members know the next one.
 //!
-//! A new rule gets a row here, and a named constant for the code that tests for it. If the last row was
-//! released, it is a new level: [`Level::NEWEST`], the format of a data directory, the version in
-//! `Cargo.toml` and the table of versions rise together, which the compiler and a test see to.
+//! A new rule goes into the last row, and gets a named constant for the code that tests for it. A release
+//! begins a new row: [`Level::NEWEST`], the format of a data directory, the version in `Cargo.toml` and the table of
+//! versions rise together, which the compiler and a test see to.
 //!
 //! | Level | From then on |
 //! |---|---|
@@ -17,6 +16,7 @@
 //! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run; the rules `pool`, `weight`, `rate`, `burst`, `coalesce` and `jitter`; reserves of restricted clients carry their permitted tubes; a failed resume begins a new session epoch |
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
 //! | 6 | the rules `overrun` and `share`; `EndOverruns` |
+//! | 7 | |
 
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,9 @@ pub struct Level(pub u32);
 impl Level {
     /// The level of a state that has no record of one.
     pub const FIRST: Self = Self(1);
+
+    /// The level of the last release, and the lowest at which this version serves.
+    pub const FLOOR: Self = Self(6);
 
     /// The greatest that this version knows.
     pub const NEWEST: Self = Self(7);
@@ -54,9 +57,6 @@ impl Level {
 
     /// Tokens and invitations record their issuers, and there are fleets and read-only operators.
     pub const CREDENTIAL_ISSUERS: Self = Self(4);
-
-    /// Members can replace their CA and shared secret while they run. No record depends on it.
-    pub const KEY_ROTATION: Self = Self(4);
 
     /// A job that fails in the trash or on a `failed_to` cycle is buried instead of moved.
     pub(crate) const FAILED_TO_GUARDS: Self = Self(3);
@@ -100,14 +100,8 @@ impl Level {
     /// The steps of a bulk command carry the operator's name.
     pub const NAMED_OPERATORS: Self = Self(5);
 
-    /// Tokens can have the permission `backup`.
-    pub const BACKUP_PERMISSION: Self = Self(5);
-
     /// A put is coalesced only with a job that no worker has received, and always restarts its age.
     pub(crate) const COALESCING_SKIPS_RECEIVED: Self = Self(5);
-
-    /// Members that support this level know `token set`. It writes no new record, so the level need not be active.
-    pub const PERMISSION_CHANGES: Self = Self(5);
 
     /// Pools, rate limits, coalescing and jitter.
     pub(crate) const DELIVERY_RULES: Self = Self(4);

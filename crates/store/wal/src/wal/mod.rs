@@ -54,8 +54,8 @@ mod writer;
 mod tests;
 
 pub use self::types::{
-    Done, ENTRY_BYTES_MAX, EntryId, Fatal, Payload, QUEUE_OPS_MAX, Recovered, SEGMENT_BYTES_FLOOR,
-    SMALL_BYTES_MAX, SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
+    Done, ENTRY_BYTES_MAX, EntryId, Fatal, Payload, QUEUE_OPS_MAX, Recovered, SMALL_BYTES_MAX,
+    SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
 };
 pub use self::verification::{SegmentCheck, Segments};
 

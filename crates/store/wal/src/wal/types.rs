@@ -99,9 +99,6 @@ pub struct WalOptions {
     pub now: Now,
 }
 
-/// The smallest [`WalOptions::segment_bytes_max`] that a user can set.
-pub const SEGMENT_BYTES_FLOOR: u64 = 1 << 20;
-
 impl WalOptions {
     /// The defaults, for this owner and with this clock.
     pub fn new(owner: Owner, now: Now) -> Self {

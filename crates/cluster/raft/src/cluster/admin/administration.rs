@@ -49,12 +49,7 @@ impl Cluster {
             Request::Limits(change) if change.is_empty() => {
                 return Reply::Limits(self.limits_status());
             }
-            // Validated before forwarding too, because a leader of an older release accepts any
-            // limit.
-            Request::Limits(change) => match change_of(change).too_large() {
-                Some(limit) => Err(Refusal::LimitTooLarge(limit)),
-                None => self.ask_leader_patiently(&request, true).await,
-            },
+            Request::Limits(_) => self.ask_leader_patiently(&request, true).await,
             Request::Add { .. }
             | Request::Remove { .. }
             | Request::Replace { .. }
@@ -76,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// Asks all members for their usage. Those that are unreachable or older than 0.3.0 are left out.
+    /// Asks all members for their usage. Those that are unreachable are left out.
     async fn usage(&self) -> Reply {
         let ask = async |(member, address): (u64, String)| match ask_admin(
             self,
@@ -186,6 +181,7 @@ impl Cluster {
                 timeout(STATUS_TIMEOUT, asked).await.ok().flatten()
             }
             _ => {
+                self.require_floor()?;
                 let dialled = self.dial(leader, &address, Purpose::Control).await;
                 let link = dialled.map_err(|_| Refusal::LeaderSilent(leader))?;
                 Caller::new(link).call(kind::ADMIN, &body, REQUEST_LIMIT).await.ok()

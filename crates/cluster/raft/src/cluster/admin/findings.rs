@@ -27,9 +27,6 @@ use beanpole_system::endpoint::{Endpoint, Unreached, failed_lookups};
 /// The pause between two rounds of asking the other members.
 const ROUND: Duration = Duration::from_secs(5);
 
-/// A member that does not answer that request, as none before 0.6.0 does, is examined once in so many rounds.
-const EXAMINATION_ROUNDS: u32 = 12;
-
 /// A disk counts as slow if its mean fsync latency exceeds this, over at least so many rounds.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNC_ROUNDS: u32 = 60;
@@ -50,10 +47,9 @@ const CHECKPOINT_FIX: &str =
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut failures = 0;
     loop {
-        for round in 0..SYNC_ROUNDS {
+        for _ in 0..SYNC_ROUNDS {
             sleep(ROUND).await;
-            let have_all_answered =
-                cluster.collect_findings(round.is_multiple_of(EXAMINATION_ROUNDS)).await;
+            let have_all_answered = cluster.collect_findings().await;
             if !have_all_answered || cluster.has_bad_links() || cluster.link_failures() > failures {
                 cluster.test_links().await;
             }
@@ -118,19 +114,17 @@ impl Cluster {
 
     /// Fetches what the other members know, over pooled links. Returns whether all have answered. The last findings of
     /// a member stay until it is unreachable, so that one late answer does not end its problems.
-    async fn collect_findings(&self, may_examine: bool) -> bool {
+    async fn collect_findings(&self) -> bool {
         let body = &beanpole_json::encode_request(&Request::Share(ShareRequest::Findings))
             .expect("a request is JSON");
         let ask = async |(member, address): (u64, String)| {
             let asked =
                 self.links.ask((member, &address), Purpose::Control, kind::ADMIN, body.clone());
             let answer = timeout(DIAL_TIMEOUT, asked).await.ok().flatten();
-            let findings = match answer.as_ref().map(|it| beanpole_json::decode_reply(&it.body)) {
-                Some(Ok(Reply::Findings(findings))) => Some(findings),
-                _ if may_examine => self.findings_of(member, &address).await,
-                _ => None,
-            };
-            self.known.lock().others.extend(findings.map(|it| (member, it)));
+            let reply = answer.as_ref().map(|it| beanpole_json::decode_reply(&it.body));
+            if let Some(Ok(Reply::Findings(findings))) = reply {
+                self.known.lock().others.insert(member, findings);
+            }
             answer.is_some()
         };
         !join_all(self.others().into_iter().map(ask)).await.contains(&false)

@@ -11,7 +11,6 @@ use tokio::time::timeout;
 use super::report::MemberFigures;
 use crate::cluster::Cluster;
 use crate::cluster::delegate::Delegate;
-use crate::cluster::membership::level::LAST_IMMEDIATE;
 use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::cluster::rpc::messages::kind;
@@ -28,16 +27,12 @@ use beanpole_queue::{
     Level, LogicalTime, MemberId, MissedRun, OperatorAction, OperatorOutcome, Part, Peer,
     Precondition, Queue,
 };
-use beanpole_system::task;
 
 /// The pause between two reads of the log, in which the member does its other work.
 const READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// How long a read barrier that must succeed may take. It outlasts an election.
 const BARRIER_LIMIT: Duration = Duration::from_secs(5);
-
-/// How long a single server's first invitation waits for the newest level.
-const LEVEL_WAIT: Duration = Duration::from_secs(10);
 
 /// A handle to a running member, for operators' requests.
 #[derive(Clone)]
@@ -195,11 +190,6 @@ impl Administration {
         Box::pin(self.cluster.require_members(needed))
     }
 
-    /// On the leader, refuses a request that needs a level that is not active yet.
-    pub fn require_active(&self, needed: Level) -> Result<(), Refusal> {
-        self.cluster.require_active(needed)
-    }
-
     /// This member's id.
     pub fn id(&self) -> u64 {
         self.cluster.member()
@@ -260,24 +250,9 @@ impl Administration {
         beanpole_json::decode_reply(&answer.body).ok()
     }
 
-    fn correct_address(&self) -> BoxFuture<'_, ()> {
+    /// Records this member's address in the membership, which has none yet if it began as a single server.
+    pub fn prepare_to_invite(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.cluster.correct_address())
-    }
-
-    /// Prepares a single server to become a cluster: raises it to the level that invitations need,
-    /// and records its address in the membership, which has none yet if it began as a standalone
-    /// server.
-    pub async fn prepare_to_invite(&self) {
-        self.correct_address().await;
-        let store = Arc::clone(&self.cluster.store);
-        if !self.cluster.others().is_empty() {
-            return;
-        }
-        if let Ok(Err(error)) = task::blocking(move || store.raise_level(LAST_IMMEDIATE)).await {
-            return tracing::warn!(%error, "cannot mark the data directory for the level of invitations");
-        }
-        // The level rises in steps. An invitation that came between two would be stored in an older form.
-        until(LEVEL_WAIT, || self.level() >= self.cluster.store.level()).await;
     }
 
     /// Registers the [`Delegate`] that changes tubes and jobs while this member leads. Only the
@@ -321,7 +296,7 @@ impl Administration {
         self.operate_as(None, action, precondition).await
     }
 
-    /// Like [`Self::operate`]. If there is a precondition and the level allows it, the log names the operator.
+    /// Like [`Self::operate`]. If there is a precondition, the log names the operator.
     pub async fn operate_as(
         &self,
         operator: Option<&str>,
@@ -331,11 +306,8 @@ impl Administration {
         let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
         let (number, mut outcome) = self.cluster.replica.operated().expect();
         let mut part = Part::Operator { number, action: action.clone() };
-        // Checked before the precondition is added: level 2 suffices for that too, because the
-        // proposer then evaluates it.
-        self.cluster.require_level(&part)?;
         if let Some(precondition) = precondition.cloned().map(Box::new) {
-            part = match operator.is_some() && self.level() >= Level::NAMED_OPERATORS {
+            part = match operator.is_some() {
                 true => Part::OperatorBy {
                     number,
                     action,
@@ -345,6 +317,7 @@ impl Administration {
                 false => Part::OperatorIf { number, action, precondition },
             };
         }
+        self.cluster.require_level(&part)?;
         let changed = async {
             // A new leader's inbox stays closed until it has taken over.
             while until(LEADER_TIMEOUT, || self.cluster.inbox.push_own(part.clone())).await {

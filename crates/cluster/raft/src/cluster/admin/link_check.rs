@@ -19,13 +19,12 @@ pub(super) const DIAL_TIMEOUT: Duration = Duration::from_millis(1700);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Asks each of `members` to connect to the others. Returns those whose version is too old for
-    /// this test.
+    /// Asks each of `members` to connect to the others.
     ///
     /// # Errors
     ///
     /// The first failure, as text for the operator.
-    pub(super) async fn check_links_among(&self, members: &Members) -> Result<Vec<u64>, String> {
+    pub(super) async fn check_links_among(&self, members: &Members) -> Result<(), String> {
         let request = &messages::bytes(&LinkCheck { members: members.clone() });
         let asked = self.others_among(members).into_iter().map(|(member, address)| async move {
             let link = self.new_link(member, &address).await?;
@@ -33,13 +32,13 @@ impl Cluster {
             let answer = Caller::new(link).call(kind::LINK_CHECK, request, ANSWER_TIMEOUT).await;
             let answer = answer.map_err(|error| unanswered(error.to_string()))?;
             if answer.kind == kind::REFUSED {
-                return Ok(Some(member));
+                return Err(unanswered(String::from_utf8_lossy(&answer.body).into_owned()));
             }
             let result: LinkCheckResult =
                 messages::read(&answer.body).map_err(|error| unanswered(error.to_string()))?;
-            result.failure.map_or(Ok(None), Err)
+            result.failure.map_or(Ok(()), Err)
         });
-        join_all(asked).await.into_iter().filter_map(Result::transpose).collect()
+        join_all(asked).await.into_iter().collect()
     }
 
     /// Opens a new link to each member in `request`.

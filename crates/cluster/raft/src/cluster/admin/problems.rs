@@ -23,8 +23,7 @@ const AGENT_FIX: &str = "read the cause in the agent's log. It needs the client 
                          valid certificate, and current addresses in DNS or --members. Until then, stop a member only if `beanpole cluster check --agents` on that member succeeds";
 
 impl Cluster {
-    /// The problems after all members have tested their links. Members before 0.3.0 report none, but the others still
-    /// test their links to them.
+    /// The problems after all members have tested their links.
     pub(super) async fn problems(&self) -> Vec<Problem> {
         let ask = async |(member, address): (u64, String)| {
             Some((member, self.findings_of(member, &address).await?))
@@ -105,7 +104,7 @@ impl Cluster {
 
     /// Fetches the findings of `member`. `None` if its version is too old, or if it is unreachable,
     /// which this member's own findings report.
-    pub(super) async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
+    async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
         let body = beanpole_json::encode_request(&Request::Findings).ok()?;
         // Use a dedicated link, so that pings and reads do not queue behind this request.
         let dialled =

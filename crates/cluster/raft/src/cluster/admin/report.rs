@@ -16,15 +16,11 @@ use beanpole_protocol::admin::{
     LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY,
     PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
-use beanpole_queue::{Counters, Limits};
+use beanpole_queue::{Counters, Level, Limits};
 use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
 use beanpole_system::task;
-
-/// The lag at which a member no longer counts as caught up. A fallback for leaders whose release
-/// does not report `is_in_step`.
-const LAG_ENTRIES_MAX: u64 = 10_000;
 
 /// The most attempts, over one second, before `check` reports that a member cannot be stopped.
 const CHECKS_MAX: u32 = 10;
@@ -92,10 +88,8 @@ impl Cluster {
         let own = self.own_status();
         match self.forward_to_leader(&Request::Status, true).await {
             Ok(Reply::Status(status)) => {
-                let ClusterStatus { this_member, phase, applied, level, .. } = own;
-                // A leader of the first release does not report the level.
-                let level = status.level.or(level);
-                ClusterStatus { this_member, phase, applied, level, ..status }
+                let ClusterStatus { this_member, phase, applied, .. } = own;
+                ClusterStatus { this_member, phase, applied, ..status }
             }
             Ok(_) | Err(_) => own,
         }
@@ -180,7 +174,7 @@ impl Cluster {
         let is_old = self.lease.tick() > ticks(self.timing.lease);
         match self.lease.state() {
             LeaseState::Expired if self.replica.is_open() || is_old => PHASE_NO_MAJORITY,
-            _ if self.replica.is_open() => PHASE_SERVING,
+            _ if self.replica.is_open() && self.level() >= Level::FLOOR => PHASE_SERVING,
             _ => PHASE_REPLAYING,
         }
     }
@@ -289,19 +283,15 @@ impl Cluster {
 
     /// The second half of [`Self::check`]. Enough voters remain, as `reason` says, but they must
     /// also be able to connect to each other.
-    async fn check_remaining_links(&self, status: &ClusterStatus, mut reason: String) -> Reply {
+    async fn check_remaining_links(&self, status: &ClusterStatus, reason: String) -> Reply {
         let remains = |it: &&MemberStatus| {
             it.id != self.member() && it.role != Role::Learner && could_carry_on(it)
         };
         let remaining = status.members.iter().filter(remains).map(|it| it.id).collect();
-        let untested = match self.check_links_among(&remaining).await {
-            Ok(untested) => untested,
-            Err(reason) => return Reply::Check { can_stop: false, reason },
-        };
-        for member in untested {
-            reason += &format!("; member {member} is older than 0.3.0 and cannot test its links");
+        match self.check_links_among(&remaining).await {
+            Ok(()) => Reply::Check { can_stop: true, reason },
+            Err(reason) => Reply::Check { can_stop: false, reason },
         }
-        Reply::Check { can_stop: true, reason }
     }
 }
 
@@ -317,16 +307,9 @@ struct Votes {
 
 impl Votes {
     fn without(status: &ClusterStatus, absent: &Members) -> Self {
-        let ids = |is_meant: fn(&MemberStatus) -> bool| -> Members {
-            status.members.iter().filter(|it| is_meant(it)).map(|it| it.id).collect()
-        };
-        let up = &ids(could_carry_on) - absent;
-        let mut voters = status.voters.clone();
-        if voters.is_empty() {
-            // A leader of an older release does not report the voter sets.
-            voters.push(ids(|it| it.role != Role::Learner));
-        }
-        let votes = voters.iter().map(|set| Self {
+        let up = status.members.iter().filter(|it| could_carry_on(it) && !absent.contains(&it.id));
+        let up: Members = up.map(|it| it.id).collect();
+        let votes = status.voters.iter().map(|set| Self {
             others: (set - absent).len(),
             up: (set & &up).len(),
             needed: set.len() / 2 + 1,
@@ -359,11 +342,8 @@ fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
 
 /// True if a member is reachable and caught up.
 fn could_carry_on(member: &MemberStatus) -> bool {
-    // A leader of an older release reports only the lag in entries.
-    member.is_in_step.unwrap_or_else(|| {
-        matches!(member.contact, Contact::Here | Contact::Heard)
-            && member.lag_entries.is_none_or(|lag| lag < LAG_ENTRIES_MAX)
-    })
+    // Only a leader knows who has caught up.
+    member.is_in_step.unwrap_or(matches!(member.contact, Contact::Here | Contact::Heard))
 }
 
 #[cfg(test)]
@@ -402,14 +382,5 @@ mod tests {
         let joint: &[&[u64]] = &[&[1, 2, 3], &[1, 4]];
         assert!(!can_spare(joint, &[1, 2, 3], 3), "4 is needed too, and is behind");
         assert!(can_spare(joint, &[1, 2, 4], 3));
-    }
-
-    #[test]
-    fn a_leader_of_the_release_before_is_understood() {
-        let mut old = status(&[], &[]);
-        old.members.iter_mut().for_each(|member| member.is_in_step = None);
-        assert!(can_spare(&old, 3).0);
-        old.members[1].lag_entries = Some(LAG_ENTRIES_MAX);
-        assert!(!can_spare(&old, 3).0);
     }
 }

@@ -47,8 +47,7 @@ impl Cluster {
             return until_next;
         }
         if self.leads_a_majority() {
-            // A restored queue gets its rules slightly before its level is raised.
-            for turn in due.into_iter().filter(|turn| turn.level() <= self.level()) {
+            for turn in due {
                 // A run that the inbox rejects is proposed again at the next check.
                 self.inbox.push_own(turn);
             }

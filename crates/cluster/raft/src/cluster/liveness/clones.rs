@@ -31,8 +31,7 @@ impl Cluster {
         self.processes.lock().get(&peer.member).is_some_and(|process| *process != peer.process)
     }
 
-    /// The response to every request from a clone. Older releases send no probes, but exit when
-    /// their `HELLO` is refused.
+    /// The response to every request from a clone. It exits when its probe or its `HELLO` is refused.
     pub(in crate::cluster) fn reject_clone(&self, peer: Peer, request: &Frame) -> (u8, Vec<u8>) {
         let (member, host) = (peer.member, peer.address.ip());
         let address = self.address_of(member).unwrap_or_default();

@@ -107,8 +107,7 @@ impl Cluster {
 
     /// True if a vote request from `candidate` must be refused until a probe has been exchanged
     /// with it. This process has just started, and the candidate may have evidence that it was
-    /// rolled back. The wait is bounded, because an older release sends no probes and may be
-    /// unreachable.
+    /// rolled back. The wait is bounded, because the link for probes may be cut.
     pub(in crate::cluster) fn awaits_probe_of(&self, candidate: u64) -> bool {
         self.rollbacks.highest(candidate).is_none()
             && self.lease.tick() < ticks(self.timing.dial_limit())
@@ -128,7 +127,7 @@ impl Cluster {
         match (answer.kind, messages::read(&answer.body)) {
             (kind::PROBE, Ok(probe)) => self.compare_logs(member, &probe),
             (kind::EXPELLED, _) => self.fail(&String::from_utf8_lossy(&answer.body)),
-            // Members before 0.3.0 refuse the request, which keeps the link open just as well.
+            // It has answered, so its vote requests need not wait any longer.
             _ => _ = self.rollbacks.reached(member, 0),
         }
     }

@@ -217,14 +217,11 @@ impl Cluster {
         true
     }
 
-    /// The record that restarts the leases of all sessions, if any has one. Below level 5, the only such record also skips
-    /// waiters for a moment, which is better than losing sessions.
+    /// The record that restarts the leases of all sessions, if any has one.
     fn lease_restart(&self) -> Option<Part> {
-        self.replica.with_state(|state| {
-            let is_known = state.queue.level() >= Part::LockedOut.level();
-            let record = if is_known { Part::LockedOut } else { Part::Returned };
-            state.queue.has_leased_sessions().then_some(record)
-        })
+        self.replica
+            .with_state(|state| state.queue.has_leased_sessions())
+            .then_some(Part::LockedOut)
     }
 
     /// The records to propose so that the log reflects the current liveness and membership of each

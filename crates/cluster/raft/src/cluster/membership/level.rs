@@ -1,8 +1,8 @@
 //! Raises the cluster's level: the newest set of log records and rules that all members support.
 //! Levels let releases be mixed during a rolling upgrade.
 //!
-//! The leader raises the level once every other member runs a version that supports the next one.
-//! From level 5 on, it first waits for a day, or until an operator finishes the upgrade.
+//! The leader raises the level a day after every other member runs a version that supports the next one,
+//! or when an operator finishes the upgrade. `floor` has the rule for data that is older than the last release.
 //! There are two phases. First, each member marks its data directory, so that no older version can
 //! start in it. Then a log entry activates the level. A member that was downgraded in the meantime
 //! refuses to mark its directory, which blocks the change. A crash between the phases leaves
@@ -23,8 +23,7 @@ use crate::cluster::refusal::{Refusal, until};
 use crate::cluster::rpc::messages::{self, LevelMessage, kind};
 use crate::cluster::rpc::queries;
 use crate::types::{Entry, Payload};
-use beanpole_coordination::lease::TICK;
-use beanpole_coordination::versions::{FIRST_VERSION, MemberInfo, TooOld, known_by};
+use beanpole_coordination::versions::{MemberInfo, TooOld, known_by};
 use beanpole_link::{Caller, Frame, LinkError};
 use beanpole_protocol::admin::{Contact, HoldsBack, Reply, Request, SetupReply, SetupRequest};
 use beanpole_queue::{Level, Part};
@@ -47,14 +46,8 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a joining node may take to report its version.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The last level that a cluster activates without waiting for a day.
-pub(in crate::cluster) const LAST_IMMEDIATE: Level = Level(4);
-
 /// How long the level may take to rise once an operator has finished the upgrade.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Up to [`LAST_IMMEDIATE`], how long a single server keeps the old level, so that it can be downgraded.
-const TRIAL: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cluster) enum MarkError {
@@ -73,8 +66,6 @@ struct Facts {
     next: Level,
     /// The level for which this member's directory is marked.
     marked: Level,
-    /// The uptime of this process.
-    age: Duration,
     /// The longest downgrade window of any member.
     window: Duration,
     /// The version of each other member; `None` if it is unreachable.
@@ -95,23 +86,16 @@ impl Facts {
         let knows = |version: &Option<String>| {
             version.as_ref().is_some_and(|version| known_by(version) >= self.next)
         };
-        let is_alone = self.others.is_empty();
         let hold_back = self.others.into_iter().filter(|(_, version)| !knows(version));
         let held_back: Vec<_> =
             hold_back.map(|(member, version)| HoldsBack { member, version }).collect();
         if !held_back.is_empty() {
             return Decision::HeldBack(held_back);
         }
-        let left = match () {
-            // No older version can start in a marked directory, so a downgrade is impossible anyway.
-            () if self.marked >= self.next => Duration::ZERO,
-            () if self.next > LAST_IMMEDIATE => self.window,
-            () if is_alone => TRIAL.saturating_sub(self.age),
-            () => Duration::ZERO,
-        };
-        match left {
-            Duration::ZERO => Decision::Raise,
-            left => Decision::Wait(left),
+        // No older version can start in a marked directory, so a downgrade is impossible anyway.
+        match self.marked >= self.next || self.window.is_zero() {
+            true => Decision::Raise,
+            false => Decision::Wait(self.window),
         }
     }
 }
@@ -119,9 +103,10 @@ impl Facts {
 /// Raises the level whenever this member leads and no member holds it back. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
+    cluster.level_is(Level::FLOOR).await;
     let mut logged = String::new();
     while let Some(next) = cluster.level().next() {
-        if next > LAST_IMMEDIATE.max(cluster.store.level()) && !cluster.have_windows_ended().await {
+        if next > cluster.store.level() && !cluster.have_windows_ended().await {
             tokio::time::sleep(RETRY).await;
             continue;
         }
@@ -162,8 +147,13 @@ impl Cluster {
         self.replica.with_state(|state| state.queue.level())
     }
 
+    /// The level at which the entries of this version are applied.
+    fn level_of_new_entries(&self) -> Level {
+        self.level().max(Level::FLOOR)
+    }
+
     /// Waits until `level` is active in the applied state.
-    async fn level_is(&self, level: Level) {
+    pub(super) async fn level_is(&self, level: Level) {
         loop {
             // Read the index first, so that an entry applied in between is not missed.
             let applied = self.replica.applied_index();
@@ -252,22 +242,23 @@ impl Cluster {
     /// Decides whether to raise the level. `None` if it is already the newest, or this member does
     /// not lead.
     fn decide_on_level(&self) -> Option<Decision> {
-        let next = self.level().next().filter(|_| self.leads())?;
+        let next = self.level_of_new_entries().next().filter(|_| self.leads())?;
         Some(self.facts(next).decide())
     }
 
     fn facts(&self, next: Level) -> Facts {
         let others_window = Duration::from_secs(self.others_window.load(Ordering::Relaxed));
-        let version = |member: u64| {
-            self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
-        };
         Facts {
             next,
             window: self.store.downgrade_window().unwrap_or_default().max(others_window),
             marked: self.store.level(),
-            age: TICK * u32::try_from(self.lease.tick()).unwrap_or(u32::MAX),
-            others: self.all_others().into_keys().map(|id| (id, version(id))).collect(),
+            others: self.all_others().into_keys().map(|id| (id, self.version_of(id))).collect(),
         }
+    }
+
+    /// On the leader, the version of another member; `None` if it is unreachable.
+    pub(super) fn version_of(&self, member: u64) -> Option<String> {
+        self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
     }
 
     /// The members that hold the level back or, if there are none, the seconds until it is raised.
@@ -286,12 +277,8 @@ impl Cluster {
     ///
     /// [`Refusal::LevelTooLow`], which names the members that hold the level back.
     pub(in crate::cluster) fn require_level(&self, part: &Part) -> Result<(), Refusal> {
-        self.require_active(part.level())
-    }
-
-    /// On the leader, refuses what needs a level that is not active yet.
-    pub(in crate::cluster) fn require_active(&self, needed: Level) -> Result<(), Refusal> {
-        if self.level() >= needed {
+        let needed = part.level();
+        if self.level_of_new_entries() >= needed {
             return Ok(());
         }
         let way_on = match self.level_outlook() {
@@ -316,7 +303,7 @@ impl Cluster {
     ///
     /// [`Refusal::LevelTooLow`], which names those members.
     pub(in crate::cluster) async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
-        if self.leads() || self.level() >= needed {
+        if self.leads() || self.level_of_new_entries() >= needed {
             return Ok(());
         }
         let members = self.status().await.members.into_iter();
@@ -410,26 +397,22 @@ impl Cluster {
         TooOld::check(|| format!("member {member}"), &version, self.level()).err()
     }
 
-    /// Checks the version of a joining node before it is assigned an id. Skipped at the first
-    /// level, which every version supports, because the first version does not understand the
-    /// request.
+    /// Checks the version of a joining node before it is assigned an id.
     pub(super) async fn check_newcomer(
         &self,
         caller: &mut Caller,
         address: &str,
     ) -> Result<(), Refusal> {
         // The level for which this directory is marked may become active at any moment.
-        let needed = self.level().max(self.store.level());
-        if needed == Level::FIRST {
-            return Ok(());
-        }
+        let needed = self.level_of_new_entries().max(self.store.level());
         let info = messages::bytes(&self.info);
         let version = match caller.call(kind::HELLO, &info, HELLO_TIMEOUT).await {
             Ok(frame) => messages::read::<MemberInfo>(&frame.body).map(|info| info.version).ok(),
             Err(LinkError::Closed) => None,
             Err(source) => return Err(Refusal::Welcome { address: address.to_owned(), source }),
         };
-        let version = version.as_deref().unwrap_or(FIRST_VERSION);
+        // The first release closes the link when it is asked.
+        let version = version.as_deref().unwrap_or("0.1.0");
         Ok(TooOld::check(|| address.to_owned(), version, needed)?)
     }
 }
@@ -452,18 +435,14 @@ mod tests {
     #[test]
     fn a_version_knows_the_levels_of_those_before_it() {
         let levels = [
-            ("0.1.0", 1),
-            ("0.1.9", 1),
-            ("0.2.0", 2),
-            ("0.2.1", 2),
-            ("0.3.0", 3),
-            ("0.4.0", 4),
-            ("0.5.0", 5),
+            ("0.5.9", 1),
             ("0.6.0", 6),
-            ("0.10.0", 6),
-            ("1.0.0", 6),
-            ("0.2.0-rc1", 1),
-            ("0.2", 1),
+            ("0.6.1", 6),
+            ("0.7.0", 7),
+            ("0.10.0", 7),
+            ("1.0.0", 7),
+            ("0.6.0-rc1", 1),
+            ("0.6", 1),
             ("", 1),
             ("?", 1),
         ];
@@ -477,10 +456,10 @@ mod tests {
         assert_eq!(known_by(env!("CARGO_PKG_VERSION")), Level::NEWEST);
     }
 
-    /// The next level is 2.
-    fn decide(marked: u32, age: Duration, others: &[(u64, Option<&str>)]) -> Decision {
+    /// The next level is 7.
+    fn decide(marked: u32, window: Duration, others: &[(u64, Option<&str>)]) -> Decision {
         let others = others.iter().map(|(id, version)| (*id, version.map(str::to_owned))).collect();
-        Facts { next: Level(2), marked: Level(marked), age, window: HOUR, others }.decide()
+        Facts { next: Level(7), marked: Level(marked), window, others }.decide()
     }
 
     fn held_back(members: &[(u64, Option<&str>)]) -> Decision {
@@ -493,45 +472,38 @@ mod tests {
 
     #[test]
     fn level_rises_when_every_other_member_knows_the_next_one() {
-        let (new, old, away) = (Some("0.2.0"), Some("0.1.0"), None);
+        let (new, old, away) = (Some("0.7.0"), Some("0.6.0"), None);
         let table: [(&[_], Decision); 6] = [
             (&[(2, new), (3, new)], Decision::Raise),
-            (&[(2, Some("0.3.1")), (3, new)], Decision::Raise),
+            (&[(2, Some("0.8.1")), (3, new)], Decision::Raise),
             (&[(2, new), (3, old)], held_back(&[(3, old)])),
             (&[(2, new), (3, away)], held_back(&[(3, away)])),
             (&[(2, old), (3, away)], held_back(&[(2, old), (3, away)])),
             (&[(2, new)], Decision::Raise),
         ];
         for (others, decision) in table {
-            // Neither matters if there are other members.
-            for (marked, age) in [(1, Duration::ZERO), (2, HOUR)] {
-                assert_eq!(decide(marked, age, others), decision, "{others:?}");
+            for (marked, window) in [(6, Duration::ZERO), (7, HOUR)] {
+                assert_eq!(decide(marked, window, others), decision, "{others:?}");
             }
         }
     }
 
     #[test]
-    fn a_single_server_can_be_downgraded_for_an_hour_after_an_upgrade() {
-        let minute = Duration::from_secs(60);
-        let table = [
-            (1, Duration::ZERO, Decision::Wait(HOUR)),
-            (1, HOUR - minute, Decision::Wait(minute)),
-            (1, HOUR, Decision::Raise),
-            (1, HOUR * 2, Decision::Raise),
-            (2, Duration::ZERO, Decision::Raise),
-        ];
-        for (marked, age, decision) in table {
-            assert_eq!(decide(marked, age, &[]), decision, "{marked} {age:?}");
+    fn level_waits_for_the_downgrade_window_unless_the_directory_is_marked() {
+        for others in [&[][..], &[(2, Some("0.7.0"))]] {
+            assert_eq!(decide(6, HOUR, others), Decision::Wait(HOUR));
+            assert_eq!(decide(6, Duration::ZERO, others), Decision::Raise);
+            assert_eq!(decide(7, HOUR, others), Decision::Raise);
         }
     }
 
     #[test]
     fn the_error_for_an_old_version_says_what_to_do() {
-        let check = |version| TooOld::check(|| "member 3".to_owned(), version, Level(2));
-        assert_eq!(check("0.2.0"), Ok(()));
+        let check = |version| TooOld::check(|| "member 3".to_owned(), version, Level(6));
+        assert_eq!(check("0.6.0"), Ok(()));
         assert_eq!(
-            check("0.1.0").expect_err("it is too old").to_string(),
-            "member 3 runs beanpole 0.1.0, which does not support the cluster's level 2: upgrade \
+            check("0.5.0").expect_err("it is too old").to_string(),
+            "member 3 runs beanpole 0.5.0, which does not support the cluster's level 6: upgrade \
              it to the version of the other members"
         );
     }

@@ -7,6 +7,7 @@
 
 mod add_member;
 mod catch_up;
+mod floor;
 mod force_single;
 pub(super) mod join;
 pub(super) mod level;

@@ -137,9 +137,7 @@ impl RepairLink {
         let frame = self.0.call(kind::REPAIR, &messages::bytes(&request), limit).await;
         let frame = frame.map_err(|error| CopyError::Unreachable(error.to_string()))?;
         if frame.kind != kind::REPAIR {
-            return Err(CopyError::Unable(
-                "it refuses the request, as releases before 0.6.0 do".to_owned(),
-            ));
+            return Err(CopyError::Unable(String::from_utf8_lossy(&frame.body).into_owned()));
         }
         match messages::read(&frame.body).map_err(|_| unexpected())? {
             RepairAnswer::Unable(why) => Err(CopyError::Unable(why)),

@@ -232,12 +232,8 @@ impl Cluster {
         for peer in
             self.others().iter().filter(|(id, _)| voters.contains(id) && self.is_in_step(*id))
         {
-            // A release before 0.6.0 refuses the request, and knows of no damage.
             let answer = self.ask_about_repair(peer, RepairRequest::Health).await;
-            if matches!(
-                answer,
-                Ok(RepairAnswer::Health { is_damaged: false, .. }) | Err(CopyError::Unable(_))
-            ) {
+            if matches!(answer, Ok(RepairAnswer::Health { is_damaged: false, .. })) {
                 tracing::warn!(target: "beanpole", to = peer.0, "this member has a damaged file: transferring leadership");
                 // The caller retries.
                 return self.hand_over(Some(peer.0)).await.is_ok();

@@ -239,8 +239,7 @@ impl Starting<'_> {
 /// Whether a member runs, and so votes. One that waits for a repair accepts links too, but answers `NotYet`.
 async fn has_started(us: &LocalIdentity, (member, address): &(u64, String)) -> bool {
     let Ok(mut link) = RepairLink::open(us, *member, address).await else { return false };
-    // A release before 0.6.0 refuses the request.
-    matches!(link.ask(RepairRequest::Health).await, Ok(_) | Err(CopyError::Unable(_)))
+    link.ask(RepairRequest::Health).await.is_ok()
 }
 
 /// Has the leader release the jobs of the last process's clients. It would take this member for a frozen one, because its

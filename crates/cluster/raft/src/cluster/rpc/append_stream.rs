@@ -38,8 +38,7 @@ const APPEND_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(1);
 /// clients, but none is waiting for it. Any other commit index travels with the next entry or heartbeat.
 pub(super) const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// The backoff after a response from a rolled-back member. One that runs an older release does not
-/// exit, and would be retried in a busy loop.
+/// The backoff after a response from a rolled-back member. Until it exits, it would be retried in a busy loop.
 const ROLLED_BACK_PAUSE: Duration = Duration::from_millis(250);
 
 /// The result of an RPC to another member.

@@ -264,14 +264,12 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             Ok(messages::bytes(&cluster.answer_ping(member, &ping)))
         }
         kind::READ_INDEX => {
-            // Members before 0.3.0 send no scope.
-            let scope = messages::read(&frame.body).unwrap_or(Scope::NOTHING);
+            let scope = messages::read(&frame.body).map_err(text)?;
             let answer =
                 cluster.own_read_index(scope).await.ok_or("this member is not the leader")?;
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
-        kind::CLOCK => Ok(messages::bytes(&cluster.clock_for(member)?.clock)),
         kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member)?)),
         kind::HELLO => {
             let info = messages::read(&frame.body).map_err(text)?;

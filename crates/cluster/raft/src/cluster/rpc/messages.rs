@@ -29,6 +29,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const TRANSFER: u8 = 4;
     pub(crate) const PING: u8 = 5;
     pub(crate) const READ_INDEX: u8 = 6;
+    /// Retired. Its number must not be used again.
+    #[cfg(test)]
     pub(crate) const CLOCK: u8 = 7;
     pub(crate) const GOODBYE: u8 = 8;
     pub(crate) const ADMIN: u8 = 9;
@@ -40,19 +42,15 @@ pub(in crate::cluster) mod kind {
     pub(crate) const REMOVED: u8 = 15;
     /// Sent only to members whose reported version supports the level.
     pub(crate) const LEVEL: u8 = 16;
-    /// Refused by members before 0.3.0.
     pub(crate) const PROBE: u8 = 17;
-    /// Refused by members before 0.3.0.
     pub(crate) const LINK_CHECK: u8 = 18;
     /// The response to a probe whose sender must exit. The body is the reason.
     pub(crate) const EXPELLED: u8 = 19;
     /// Sent only to members that have sent an early op.
     pub(crate) const SEQUENCED: u8 = 20;
-    /// [`CLOCK`], whose response also has the term of that time. Refused by members before 0.4.0.
+    /// The response has the logical time and its term.
     pub(crate) const TERM_CLOCK: u8 = 21;
-    /// Refused by members before 0.6.0.
     pub(crate) const REPAIR: u8 = 22;
-    /// Refused by members before 0.6.0.
     pub(crate) const SPACE: u8 = 23;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;

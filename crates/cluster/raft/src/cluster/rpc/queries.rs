@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
-use super::messages::{self, ClockMessage, ReadIndexMessage, TermClockMessage, kind};
+use super::messages::{self, ReadIndexMessage, TermClockMessage, kind};
 use crate::cluster::Cluster;
 use crate::proposer::Estimates;
 use crate::reads::{ReadIndex, confirmed_for};
@@ -30,9 +30,6 @@ async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     Some(answer.index)
 }
 
-/// A member's clock, with its term if it reports one.
-type Reading = (Option<u64>, ClockMessage);
-
 /// Estimates the logical time from all members' clocks.
 async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
     let limit = cluster.timing.answer_limit();
@@ -40,33 +37,26 @@ async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
         let cluster = Arc::clone(&cluster);
         async move { timeout(limit, ask_clock(&cluster, (member, &address))).await.ok()? }
     });
-    let readings: Vec<Reading> =
+    let readings: Vec<TermClockMessage> =
         futures_util::future::join_all(asked).await.into_iter().flatten().collect();
     let (clock, known) = (&cluster.clock, known_time(&readings, cluster.replica.timer_term()));
     known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
 }
 
 /// The latest time of the latest term, if that is at least `term_min`. A deposed leader and its followers can be ahead.
-/// The time of release 0.3.0 always counts: it has no term, and such a member would return to it as the leader.
-fn known_time(readings: &[Reading], term_min: u64) -> Option<LogicalTime> {
-    let running = || readings.iter().filter(|(_, clock)| clock.is_running);
-    let latest = running().filter_map(|(term, _)| *term).fold(term_min, u64::max);
-    let current = running().filter(|(term, _)| term.is_none_or(|it| it == latest));
-    current.map(|(_, clock)| clock.now).max()
+fn known_time(readings: &[TermClockMessage], term_min: u64) -> Option<LogicalTime> {
+    let current = readings.iter().filter(|it| it.clock.is_running && it.term >= term_min);
+    current.max_by_key(|it| (it.term, it.clock.now)).map(|it| it.clock.now)
 }
 
 /// The earliest of the others' estimates and this member's `own`. `None` if no other member has one.
-fn estimated_time(readings: &[Reading], own: LogicalTime) -> Option<LogicalTime> {
-    let estimates = readings.iter().filter(|(_, clock)| !clock.is_running);
-    estimates.map(|(_, clock)| clock.now.min(own)).min()
+fn estimated_time(readings: &[TermClockMessage], own: LogicalTime) -> Option<LogicalTime> {
+    let estimates = readings.iter().filter(|it| !it.clock.is_running);
+    estimates.map(|it| it.clock.now.min(own)).min()
 }
 
-async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<Reading> {
-    if let Some(answer) = ask(cluster, other, kind::TERM_CLOCK).await {
-        let TermClockMessage { term, clock } = messages::read(&answer).ok()?;
-        return Some((Some(term), clock));
-    }
-    Some((None, messages::read(&ask(cluster, other, kind::CLOCK).await?).ok()?))
+async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<TermClockMessage> {
+    messages::read(&ask(cluster, other, kind::TERM_CLOCK).await?).ok()
 }
 
 /// Sends a request without a body over a pooled link, so the peer must be able to respond
@@ -160,33 +150,30 @@ pub(in crate::cluster) async fn ask_admin(
 mod tests {
     use super::*;
 
-    fn reading(term: Option<u64>, now: u64, is_running: bool) -> Reading {
-        (term, ClockMessage { now: LogicalTime(now), is_running })
+    fn reading(term: u64, now: u64, is_running: bool) -> TermClockMessage {
+        TermClockMessage {
+            term,
+            clock: messages::ClockMessage { now: LogicalTime(now), is_running },
+        }
     }
 
     #[test]
     fn a_new_leader_ignores_the_time_of_a_deposed_one() {
-        let known = |readings: &[Reading]| known_time(readings, 2).map(|it| it.0);
+        let known = |readings: &[TermClockMessage]| known_time(readings, 2).map(|it| it.0);
         let [deposed, behind, current] =
-            [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(Some(term), now, true));
-        assert_eq!(known(&[deposed, behind, current, reading(Some(0), 5, false)]), Some(391));
-        assert_eq!(known(&[current, reading(Some(3), 385, true)]), Some(385));
+            [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(term, now, true));
+        assert_eq!(known(&[deposed, behind, current, reading(0, 5, false)]), Some(391));
+        assert_eq!(known(&[current, reading(3, 385, true)]), Some(385));
         assert_eq!(known(&[deposed, deposed]), None);
-        assert_eq!(known(&[deposed, behind, reading(None, 390, true)]), Some(390));
     }
 
     #[test]
     fn the_earliest_estimate_counts() {
-        let estimated =
-            |readings: &[Reading]| estimated_time(readings, LogicalTime(700)).map(|it| it.0);
-        assert_eq!(
-            estimated(&[reading(Some(0), 900, false), reading(None, 600, false)]),
-            Some(600)
-        );
-        assert_eq!(
-            estimated(&[reading(Some(0), 900, false), reading(Some(1), 5, true)]),
-            Some(700)
-        );
-        assert_eq!(estimated(&[reading(Some(1), 5, true)]), None);
+        let estimated = |readings: &[TermClockMessage]| {
+            estimated_time(readings, LogicalTime(700)).map(|it| it.0)
+        };
+        assert_eq!(estimated(&[reading(0, 900, false), reading(0, 600, false)]), Some(600));
+        assert_eq!(estimated(&[reading(0, 900, false), reading(1, 5, true)]), Some(700));
+        assert_eq!(estimated(&[reading(1, 5, true)]), None);
     }
 }

@@ -16,14 +16,9 @@ use super::{Flow, Pipeline};
 use crate::context::LocalCounters;
 
 impl Pipeline {
-    /// Sets whether the client accepts early replies.
-    pub(crate) fn allow_early(&mut self, is_allowed: bool) {
-        self.early.is_allowed = is_allowed;
-    }
-
     /// True if the next command could be answered without a commit.
     pub(crate) fn may_answer_early(&self) -> bool {
-        self.early.is_allowed && self.pending.is_empty() && self.flow == Flow::Free
+        self.pending.is_empty() && self.flow == Flow::Free
     }
 
     /// Accepts a `use`, `watch` or `ignore` as an early op. Returns `None`, and changes nothing, if it has to be an

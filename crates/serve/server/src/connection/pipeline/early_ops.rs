@@ -8,8 +8,6 @@ use beanpole_queue::SessionTubes;
 /// What a connection's replies have promised beyond the applied state.
 #[derive(Debug, Default)]
 pub(super) struct EarlyOps {
-    /// False on a trunk of version 1, whose client could not repeat lost early ops.
-    pub(super) is_allowed: bool,
     /// The result of the first pending command, if that is an early op.
     pub(super) predicted: Option<Box<(SessionTubes, Reply)>>,
     /// How many ops are answered and not applied. Their outcomes come before those of all pending ops.
@@ -21,10 +19,6 @@ pub(super) struct EarlyOps {
 }
 
 impl EarlyOps {
-    pub(super) fn new(is_allowed: bool) -> Self {
-        Self { is_allowed, ..Self::default() }
-    }
-
     /// Records the next outcome of the connection. Returns true if its op was answered already.
     pub(super) fn absorb_outcome(&mut self) -> bool {
         if self.unapplied == 0 {

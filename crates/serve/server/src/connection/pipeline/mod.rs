@@ -129,7 +129,7 @@ impl Pipeline {
             key: None,
             tubes: KnownTubes::of_new_session(),
             limit: Limit::default(),
-            early: EarlyOps::new(true),
+            early: EarlyOps::default(),
             has_put: false,
             refused_producer: false,
             authorizer: None,
@@ -161,12 +161,10 @@ impl Pipeline {
         channel: ChannelNumber,
         turn: Turn,
         waiting: Option<u64>,
-        allows_early: bool,
     ) -> Self {
         let wire = Wire::of_channel(channel);
         let tubes = KnownTubes::default();
         let mut pipeline = Self { wire, turn, tubes, is_numbered: true, ..Self::new(connection) };
-        pipeline.early = EarlyOps::new(allows_early);
         if let Some(number) = waiting {
             let waiting = PendingOp::new(Stage::Waiting, CommandName::Reserve, number, 0);
             pipeline.push(Pending::Op(waiting));

@@ -173,7 +173,7 @@ impl Pipeline {
             }
             _ => None,
         };
-        if reply.is_none() && self.early.is_allowed && is_poll(action) {
+        if reply.is_none() && is_poll(action) {
             let polled = queue.poll(context.session, context.tubes, context.now);
             reply = polled.inspect(|_| context.local.count(op.name));
         }

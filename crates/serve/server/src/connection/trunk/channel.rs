@@ -203,7 +203,7 @@ impl Attached {
     /// Handles the outcome of an op. Returns the ops that follow from it.
     pub(super) fn outcome(&mut self, server: &ServerContext, outcome: Outcome) -> Vec<Op> {
         self.waits_since = matches!(outcome, Outcome::Waiting).then(|| server.entry_time());
-        // Agents before 0.4.0 send no reports, but their `stop` shows that the worker cannot finish this job.
+        // The `stop` of a half-closed connection shows that the worker cannot finish this job.
         if let Outcome::Reserved { job, .. } = &outcome
             && self.pipeline.is_half_closed()
         {

@@ -13,15 +13,14 @@ use futures_util::future::join_all;
 use self::rules::{Advice, Anonymous, Backup, Facts, advise};
 use super::backlog::failed_jobs;
 use super::credentials::FLEET_ENTRIES_MAX;
-use super::notes::{BACKED_UP, BACKUP_HOST, ROTATED};
+use super::notes::{BACKED_UP, ROTATED};
 use super::state::Operator;
 use crate::access::{Right, hash};
-use beanpole_coordination::versions::known_by;
 use beanpole_protocol::admin::{
     AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING, Reply,
     Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
-use beanpole_queue::{Credential, CredentialBook, Level};
+use beanpole_queue::Credential;
 use beanpole_system::text::hex;
 use beanpole_tls::fingerprint;
 
@@ -166,14 +165,6 @@ impl Operator {
         }
     }
 
-    /// Notes the version with which the holder of the token `name` begins a backup. It is empty if none was reported.
-    pub(super) async fn note_backup_host(&self, name: &str, version: String) {
-        let key = format!("{BACKUP_HOST}{name}");
-        if self.notes.get(&key).as_ref() != Some(&version) {
-            self.note(&key, version).await;
-        }
-    }
-
     /// Each member does this when it receives new keys, which no member that was removed before can have.
     pub(super) async fn note_rotation(&self) {
         let removed = self.removed_count();
@@ -251,8 +242,6 @@ impl Operator {
             fleets: book.entries.iter().filter_map(ending_fleet).collect(),
             anonymous: self.anonymous(),
             old_level: self.member.can_be_downgraded().then(|| self.member.level().0),
-            old_agents: self.followers.old_agents(&book),
-            old_backup_hosts: self.old_backup_hosts(&book),
             limits: self.limits().to_vec(),
             transfers: status.transfers.clone(),
             failed_jobs: self.member.read(failed_jobs),
@@ -270,17 +259,6 @@ impl Operator {
             None if self.checkpoints.dir.is_some() => Backup::Missing,
             None => Backup::Current,
         }
-    }
-
-    fn old_backup_hosts(&self, book: &CredentialBook) -> Vec<String> {
-        let has_token = |name: &String| {
-            book.entries.contains_key(name) || self.names().is_some_and(|it| it.is_in_file(name))
-        };
-        let old_host = |(key, (_, version)): (String, (u64, String))| {
-            let name = key.strip_prefix(BACKUP_HOST)?;
-            (known_by(&version) < Level::NEWEST).then(|| name.to_owned())
-        };
-        self.notes.all().into_iter().filter_map(old_host).filter(has_token).collect()
     }
 
     fn was_rotated(&self) -> bool {

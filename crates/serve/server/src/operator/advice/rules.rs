@@ -30,8 +30,6 @@ pub(super) struct Facts {
     pub(super) anonymous: Option<Anonymous>,
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
-    pub(super) old_agents: Vec<String>,
-    pub(super) old_backup_hosts: Vec<String>,
     pub(super) limits: Vec<(&'static str, LimitStatus)>,
     pub(super) transfers: Vec<TransferStatus>,
     pub(super) failed_jobs: u64,
@@ -87,8 +85,6 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         fleet_invitation,
         anonymous,
         upgrade,
-        old_agents,
-        old_backup_hosts,
         limits,
         transfer,
         failed_jobs,
@@ -208,30 +204,6 @@ fn upgrade(facts: &Facts) -> Option<Advice> {
         "upgrade all members, and the hosts that take backups, whose old version cannot read the new format. Then wait for \
          a day, or run `beanpole cluster finish-upgrade`",
     )
-}
-
-fn old_agents(facts: &Facts) -> Option<Advice> {
-    let text = format!(
-        "agents before 0.4.0 follow neither a key rotation nor a restore: {}",
-        named(facts.old_agents.iter())?
-    );
-    advice(
-        AdviceKind::OldAgents,
-        "",
-        &text,
-        "upgrade them, or run `beanpole token revoke NAME` for those that are gone",
-    )
-}
-
-fn old_backup_hosts(facts: &Facts) -> Option<Advice> {
-    let hosts = named(facts.old_backup_hosts.iter())?;
-    let when = if facts.old_level.is_some() { " once the upgrade is finished" } else { "" };
-    let text = format!(
-        "hosts take backups with an earlier release, which cannot verify them{when}: {hosts}"
-    );
-    let fix = "upgrade each host, and take its usual backup. If it no longer takes any, run `beanpole cluster dismiss \
-               old-backup-hosts`";
-    advice(AdviceKind::OldBackupHosts, facts.old_backup_hosts.join(" "), &text, fix)
 }
 
 fn limits(facts: &Facts) -> Option<Advice> {
@@ -376,10 +348,8 @@ mod tests {
                 backup: Backup::Missing,
                 removed: Some(1),
                 fleets: vec![("web".into(), 60)],
-                old_backup_hosts: vec!["nightly".into()],
                 anonymous: Some(Anonymous::NoTokens),
                 old_level: Some(4),
-                old_agents: vec!["app".into(); 6],
                 is_rotation_unknown: false,
                 limits: vec![("tokens", LimitStatus { limit: 950, used: 761 })],
                 transfers: vec![serde_json::from_str(transfer).unwrap()],
@@ -393,7 +363,6 @@ mod tests {
                 all.iter().all(|it| foreign.iter().all(|word| !it.shown.fix.contains(word))),
                 "{setup:?}"
             );
-            assert!(all[7].shown.text.ends_with("app, and 1 more"));
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::access::{ANONYMOUS, Rights, hash_of};
 use beanpole_protocol::Credentials;
 use beanpole_queue::{
     CREDENTIALS_MAX, Credential, CredentialBook, CredentialKind, CredentialsChange,
-    InvitationRecord, Level, TokenRecord,
+    InvitationRecord,
 };
 
 /// The longest text of one token's permissions, bytes.
@@ -38,31 +38,12 @@ pub(in crate::operator) struct Facts<'a> {
     pub logical_seconds: u64,
     /// For how long this member has had a quorum, without which no use of a token is recorded.
     pub serving_seconds: u64,
-    pub level: Level,
     /// Whether the tokens file has a name.
     pub is_in_file: &'a dyn Fn(&str) -> bool,
     /// The issuer to record for an administrator in that file: its name, and more after a space.
     pub issuer_in_file: &'a dyn Fn(&str) -> Option<String>,
     /// The hash of the secret that a renewable invitation with this name has; `None` if the member cannot derive it.
     pub derived_hash: &'a dyn Fn(&str) -> Option<[u8; 32]>,
-}
-
-impl Facts<'_> {
-    pub(super) fn has_issuers(&self) -> bool {
-        self.level >= Level::CREDENTIAL_ISSUERS
-    }
-
-    pub(super) fn require_issuers(&self, what: &str) -> Result<(), String> {
-        self.require(Level::CREDENTIAL_ISSUERS, what)
-    }
-
-    fn require(&self, Level(level): Level, what: &str) -> Result<(), String> {
-        (self.level.0 >= level).then_some(()).ok_or_else(|| {
-            format!(
-                "{what} needs level {level}: upgrade all members, and run `beanpole cluster finish-upgrade`"
-            )
-        })
-    }
 }
 
 pub(super) struct Draft<'a> {
@@ -105,27 +86,9 @@ impl<'a> Draft<'a> {
         self.entries.contains_key(name) || (self.facts.is_in_file)(name)
     }
 
-    /// A token in the form of the active level.
-    pub(super) fn token_kind(&self, record: TokenRecord) -> CredentialKind {
-        match record {
-            record if self.facts.has_issuers() => CredentialKind::IssuedToken(record),
-            TokenRecord { group: Some(_), .. } => CredentialKind::Invited,
-            _ => CredentialKind::Token,
-        }
-    }
-
-    /// An invitation in the form of the active level.
-    pub(super) fn invitation_kind(&self, record: InvitationRecord) -> CredentialKind {
-        if self.facts.has_issuers() {
-            return CredentialKind::IssuedInvitation(record);
-        }
-        let InvitationRecord { client, expires_at, uses, claims, .. } = record;
-        CredentialKind::Invitation { client, expires_at, uses, claims }
-    }
-
     /// Replaces the record of an invitation that exists.
     pub(super) fn update(&mut self, name: &str, record: InvitationRecord) {
-        let kind = self.invitation_kind(record);
+        let kind = CredentialKind::IssuedInvitation(record);
         self.entries.entry(name.to_owned()).and_modify(|entry| entry.kind = kind);
     }
 
@@ -164,7 +127,7 @@ impl<'a> Draft<'a> {
         let is_for_member = new.invitation().is_some_and(|it| it.client.is_none());
         let (length_max, whose) = match idle_of(new, 0) {
             Some(_) => (FLEET_ENTRIES_MAX, " for fleets, whose unused tokens expire after --idle"),
-            None if is_for_member && self.facts.has_issuers() => (MEMBER_ENTRIES_MAX, ""),
+            None if is_for_member => (MEMBER_ENTRIES_MAX, ""),
             None => (CREDENTIALS_MAX, ""),
         };
         while self.entries.len() >= length_max {
@@ -276,24 +239,14 @@ pub(super) fn credential(
     hash: &str,
     allow: &[String],
     kind: CredentialKind,
-    facts: &Facts<'_>,
 ) -> Result<Credential, String> {
     let hash = hash_of(hash).ok_or("invalid hash: expected sha256: and 64 hexadecimal digits")?;
-    Ok(Credential { hash, allow: checked_permissions(allow, facts)?, kind })
+    Ok(Credential { hash, allow: checked_permissions(allow)?, kind })
 }
 
 /// The text that is stored for these permissions.
-pub(super) fn checked_permissions(allow: &[String], facts: &Facts<'_>) -> Result<String, String> {
+pub(super) fn checked_permissions(allow: &[String]) -> Result<String, String> {
     let rights = Rights::read(allow.iter().map(String::as_str)).map_err(|it| it.to_string())?;
-    if rights.inspected().is_some() {
-        facts.require_issuers("a read-only operator")?;
-    }
-    if rights.takes_backups() {
-        facts.require(Level::BACKUP_PERMISSION, "the permission backup")?;
-    }
-    if rights.reads_metrics() {
-        facts.require_issuers("a monitor, or the permission metrics,")?;
-    }
     let allow = rights.to_string().trim_start().to_owned();
     if allow.len() > ALLOW_BYTES_MAX {
         return Err(format!("the permissions exceed {ALLOW_BYTES_MAX} bytes: use patterns with *"));

@@ -5,7 +5,7 @@ use super::draft::{
 };
 use crate::access::hash_of;
 use beanpole_protocol::admin::{Invitation, Revocation};
-use beanpole_queue::{Credential, InvitationRecord, TokenRecord};
+use beanpole_queue::{Credential, CredentialKind, InvitationRecord, TokenRecord};
 
 /// The most uses of an invitation, and its longest validity in seconds.
 const USES_MAX: u32 = 100;
@@ -27,7 +27,7 @@ pub(super) fn invite(
     check(draft, invitation, idle_seconds)?;
     let Invitation { name, hash, client, allow, seconds, uses, issuer, is_renewable } = invitation;
     let (facts, is_fleet) = (draft.facts, idle_seconds.is_some());
-    let is_renewable = is_fleet || *is_renewable && facts.has_issuers();
+    let is_renewable = is_fleet || *is_renewable;
     let is_earlier = |it: &InvitationRecord| {
         is_renewable
             && it.is_renewable
@@ -54,7 +54,7 @@ pub(super) fn invite(
     if !is_fleet {
         record.uses = (record.claims.len() as u32 + uses).min(USES_MAX);
     }
-    let mut new = credential(hash, allow, draft.invitation_kind(record), facts)?;
+    let mut new = credential(hash, allow, CredentialKind::IssuedInvitation(record))?;
     if is_renewable {
         new.hash = (facts.derived_hash)(&name).ok_or("the leader has no tls_ca_key")?;
     }
@@ -78,16 +78,13 @@ fn check(draft: &Draft<'_>, invitation: &Invitation, idle: Option<u32>) -> Resul
             Err("the tokens of a fleet must stay valid for at least 1s".to_owned())
         }
         (Some(client), Some(_)) => {
-            draft.facts.require_issuers("a fleet")?;
             check_name(client).and(check_name(&format!("{client}-{}", u32::MAX)))
         }
         (Some(client), None) => (1..=*uses).try_for_each(|number| {
             let token = token_name(client, number);
             check_name(&token)?;
             // More hosts can be invited under a name. They get the numbers that are free.
-            let is_skipped = |it: &Credential| {
-                *uses > 1 && draft.facts.has_issuers() && is_host_of(client, &token, it)
-            };
+            let is_skipped = |it: &Credential| *uses > 1 && is_host_of(client, &token, it);
             let is_free = draft.entries.get(&token).is_none_or(is_skipped);
             (is_free || draft.entries.contains_key(name))
                 .then_some(())
@@ -137,7 +134,7 @@ pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<S
         let mut token = TokenRecord::default();
         (token.issuers, token.group) = (record.issuers.clone(), record.client.clone());
         (token.idle_seconds, token.used_at) = (record.idle_seconds, draft.facts.logical_seconds);
-        let kind = draft.token_kind(token);
+        let kind = CredentialKind::IssuedToken(token);
         draft.add(name, Credential { hash: claim, allow: entry.allow, kind })?;
     }
     draft.update(name, record);
@@ -156,10 +153,7 @@ fn next_name(draft: &Draft<'_>, client: &str, record: &mut InvitationRecord) -> 
         }
     }
     let mut number = record.claims.len() as u32 + 1;
-    while record.uses > 1
-        && draft.facts.has_issuers()
-        && draft.is_taken(&token_name(client, number))
-    {
+    while record.uses > 1 && draft.is_taken(&token_name(client, number)) {
         number += 1;
     }
     token_name(client, number)

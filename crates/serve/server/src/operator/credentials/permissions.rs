@@ -29,7 +29,7 @@ pub(super) fn set(
     for (own, entry) in &mut draft.entries {
         if own == name || is_group && is_in_group(name, own, entry) {
             let was_admin = rights_of(entry).is_admin();
-            entry.allow = checked_permissions(&for_role(name, entry, allow)?, draft.facts)?;
+            entry.allow = checked_permissions(&for_role(name, entry, allow)?)?;
             demoted.extend((was_admin && !rights_of(entry).is_admin()).then(|| own.clone()));
             stored = Some(entry.allow.clone());
         }

@@ -2,11 +2,27 @@ use super::draft::KEPT_SECONDS;
 use super::*;
 use crate::access::{hash, shown_hash};
 use beanpole_protocol::admin::Invitation;
-use beanpole_queue::{CREDENTIALS_MAX, Credential, CredentialKind, Level, Part};
+use beanpole_queue::{CREDENTIALS_MAX, Credential, CredentialKind, InvitationRecord, Level};
 
 /// A leader, whose wall clock and logical time are both `now`.
+fn as_stored_at_level_3(kind: CredentialKind) -> CredentialKind {
+    match kind {
+        CredentialKind::IssuedToken(record) if record.group.is_some() => CredentialKind::Invited,
+        CredentialKind::IssuedToken(_) => CredentialKind::Token,
+        CredentialKind::IssuedInvitation(InvitationRecord {
+            client,
+            expires_at,
+            uses,
+            claims,
+            ..
+        }) => CredentialKind::Invitation { client, expires_at, uses, claims },
+        old => old,
+    }
+}
+
 struct Leader {
     book: CredentialBook,
+    /// The level whose forms the stored entries have.
     level: Level,
     now: u64,
     serving_seconds: u64,
@@ -26,20 +42,24 @@ impl Leader {
 
     fn ask(&mut self, request: AccessRequest) -> Result<String, String> {
         let derived_hash = &|name: &str| Some(hash(&format!("{} {name}", self.secret)));
-        let (now, level, is_in_file) = (self.now, self.level, &|name: &str| name == "filed");
+        let (now, is_in_file) = (self.now, &|name: &str| name == "filed");
         let issuer_in_file = &|name: &str| is_in_file(name).then(|| name.to_owned());
         let facts = Facts {
             now,
             logical_seconds: now,
             serving_seconds: self.serving_seconds,
-            level,
             is_in_file,
             issuer_in_file,
             derived_hash,
         };
         let (change, name) = decide(&self.book, &request, &facts)?;
-        assert!(Part::Credentials(change.clone()).level() <= level);
         self.book = self.book.after(&change).expect("the queue accepts it");
+        if self.level < Level::CREDENTIAL_ISSUERS {
+            self.book
+                .entries
+                .values_mut()
+                .for_each(|it| it.kind = as_stored_at_level_3(it.kind.clone()));
+        }
         Ok(name)
     }
 
@@ -125,15 +145,6 @@ fn an_expired_invitation_and_a_revoked_token_create_nothing() {
 }
 
 #[test]
-fn permissions_that_older_members_cannot_parse_need_the_level() {
-    for word in ["inspect", "metrics"] {
-        let new = Invitation { allow: vec![word.to_owned()], ..invitation("join-1", Some("a"), 1) };
-        assert!(Leader::at(3).invite(new.clone()).unwrap_err().contains("needs level 4"));
-        Leader::at(4).invite(new).unwrap();
-    }
-}
-
-#[test]
 fn the_next_change_removes_stale_invitations() {
     let mut leader = Leader::at(3);
     leader.invite(invitation("join-1", Some("app"), 1)).unwrap();
@@ -175,7 +186,6 @@ fn more_hosts_can_be_invited_under_a_name_and_all_of_them_revoked() {
 
 #[test]
 fn a_fleet_keeps_its_invitation_when_it_is_renewed_but_not_across_new_keys() {
-    assert!(Leader::at(3).fleet("join-1").unwrap_err().contains("needs level 4"));
     let mut leader = Leader::at(4);
     leader.fleet("join-1").unwrap();
     assert_eq!(leader.redeem("join-1", "a").as_deref(), Ok("web-1"));

@@ -29,6 +29,7 @@ use beanpole_admin::{
     CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, STANDING_REQUEST, answer_all,
     write_reply,
 };
+use beanpole_coordination::versions::ClientTooOld;
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
@@ -71,6 +72,8 @@ struct Caller {
     /// The token that its certificate was issued for.
     holder: Option<Holder>,
     has_claimed_membership: AtomicBool,
+    /// The release that it has reported with its first request.
+    version: OnceLock<String>,
     /// `None` for a joining host.
     contact: Option<Contact>,
     /// Held while a request is carried out.
@@ -117,6 +120,7 @@ impl Remote {
         let line = first_line(&stream, &mut BytesMut::new()).await.ok()??;
         let mut caller = Caller {
             contact: None,
+            version: OnceLock::new(),
             credentials: Credentials::new(&line).ok()?,
             is_certified: self.tls.clients == Clients::All || stream.has_peer_certificate(),
             holder: stream.holder(),
@@ -256,10 +260,6 @@ impl Caller {
                 return Ok(operator.member.administer_alone(&request, refusal).await);
             }
         }
-        if let (Request::Checkpoint(_), Some(contact)) = (&request, &self.contact) {
-            let version = contact.version().unwrap_or_default();
-            operator.note_backup_host(self.credentials.name(), version).await;
-        }
         let mut reply = operator.answer(request, &visible).await.unwrap_or_else(Reply::from);
         if let Reply::Metrics(MetricsReply::Summary(summary)) = &mut reply {
             summary.is_read_only = !is_admin;
@@ -279,17 +279,21 @@ impl Caller {
             let server = &operator.server;
             server.contacts.note_poll(self.credentials.name(), contact, server.may_answer());
         }
-        Ok(operator.urge_renewal(self.credentials.name(), reply))
+        Ok(reply)
     }
 }
 
 impl Administrator for Caller {
     fn note_version(&self, version: &str) {
         self.contact.iter().for_each(|contact| contact.set_version(version));
+        self.version.get_or_init(|| version.to_owned());
     }
 
     fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
         Box::pin(async move {
+            if let Err(too_old) = ClientTooOld::check(self.version.get().map(String::as_str)) {
+                return Reply::refused(too_old.to_string());
+            }
             self.answer(request).await.unwrap_or_else(|why| {
                 if let Some(suppressed) = self.remote.log.due() {
                     tracing::warn!(

@@ -16,10 +16,10 @@ use super::state::Operator;
 use crate::access::hash;
 use crate::keyring::{Keyring, KeyringState};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, KeysReport, NewKeys, Problem, ProblemKind, Reply, Request,
-    RotationReply, RotationRequest, RotationStatus, RotationStep, SecretText,
+    AccessRequest, KeysReport, NewKeys, Problem, ProblemKind, Reply, Request, RotationReply,
+    RotationRequest, RotationStatus, RotationStep, SecretText,
 };
-use beanpole_queue::{Credential, Level};
+use beanpole_queue::Credential;
 use beanpole_raft::Refusal;
 use beanpole_system::text::hex;
 use beanpole_system::{random, task};
@@ -34,9 +34,6 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for members and a few agents to reconnect to one member, before the next one closes its connections.
 const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 
-/// A certificate lifetime of which no real certificate has half left.
-const ENDLESS_SECONDS: u64 = u32::MAX as u64;
-
 const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanpole join`, or its settings name other \
                            key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
@@ -50,11 +47,11 @@ impl Operator {
         let reply = match &request {
             RotationRequest::Follow { name, ca } => self.follow(name, ca),
             RotationRequest::Status => {
-                self.require_rotation().await?;
+                self.keyring().map_err(of_this_member)?;
                 RotationReply::Status(self.rotation_status().await?)
             }
             RotationRequest::Advance { .. } => {
-                self.require_rotation().await?;
+                self.keyring().map_err(of_this_member)?;
                 return self.member.ask_leader(&Request::Rotation(request), true).await;
             }
             RotationRequest::Report | RotationRequest::Take(_) => {
@@ -106,38 +103,10 @@ impl Operator {
         Some(ProblemKind::Rotation.found(text, UNFINISHED_FIX))
     }
 
-    /// Hosts before 0.4.0 know no rotation, but renew a certificate that has less than half of the reported lifetime
-    /// left. This makes them renew once under a new CA, so that they stay connected. `reply` is for the host `name`.
-    pub(super) fn urge_renewal(&self, name: &str, mut reply: Reply) -> Reply {
-        let is_declared = self.names().is_some_and(|names| names.declared_hash(name).is_some());
-        // Until the log is replayed, a host may be missing here. Its renewal would not be noted, so it would never end.
-        let is_invited = !is_declared && self.credentials().entries.contains_key(name);
-        let Some(keys) = self.current_enrolment().filter(|_| is_invited) else { return reply };
-        let (host, ca) =
-            (self.followers.host(name), || Some(fingerprint(keys.issuer.certificate())));
-        if matches!(reply, Reply::Access(AccessReply::Members { .. })) {
-            self.followers.note(&self.credentials(), name, |host| host.has_polled = true);
-        }
-        match &mut reply {
-            Reply::Access(AccessReply::Client { .. }) => {
-                self.followers.note(&self.credentials(), name, |host| host.certified_by = ca());
-            }
-            Reply::Access(AccessReply::Members { certificate_seconds, .. })
-                if keys.issuer.predecessors().next().is_some()
-                    && host.trusts.is_none()
-                    && host.certified_by != ca() =>
-            {
-                *certificate_seconds = Some(ENDLESS_SECONDS);
-            }
-            _ => {}
-        }
-        reply
-    }
-
     fn follow(&self, name: &str, ca: &str) -> RotationReply {
         // A caller must not decide how much is stored.
         let trusts = ca.chars().take(fingerprint("").len()).collect();
-        self.followers.note(&self.credentials(), name, |host| host.trusts = Some(trusts));
+        self.followers.note(&self.credentials(), name, trusts);
         let successor = self.keyring.as_ref().and_then(|keyring| {
             let KeyringState { installed, issuing, pending, .. } = keyring.state();
             let is_announced = pending.is_some_and(|it| it.step >= RotationStep::Announce);
@@ -148,15 +117,9 @@ impl Operator {
         RotationReply::Follow { successor }
     }
 
-    async fn require_rotation(&self) -> Result<(), Refusal> {
-        self.keyring().map_err(of_this_member)?;
-        self.member.require_members(Level::KEY_ROTATION).await
-    }
-
     /// As the leader, takes one step in the replacement of `ca`.
     async fn advance(&self, ca: &str, retired_max: usize) -> Result<(), Refusal> {
         let _no_other_step = self.rotating.lock().await;
-        self.member.require_active(Level::KEY_ROTATION)?;
         // No member may be added with the old keys between the reports and the last step.
         let _no_membership_change = self.member.hold_membership().await?;
         self.member.require_applied().await?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use beanpole_coordination::versions::ClientTooOld;
 use beanpole_protocol::trunk::{ChannelNumber, LocalAnswer, Note, RefusedDo, UnreceivedReport};
 use beanpole_protocol::{Command, Reply, Request};
 use beanpole_queue::{ConnectionNumber, Numbered};
@@ -28,7 +29,10 @@ impl TrunkState {
         if let Some(note) = Note::parse(&raw.payload) {
             match (note, self.find(channel)) {
                 (Note::Peer(address), Some(found)) => found.peer = Some(Box::new(address)),
-                (Note::Version(version), _) => self.contact.set_version(&version),
+                (Note::Version(version), _) => {
+                    self.contact.set_version(&version);
+                    ClientTooOld::check(Some(self.version.insert(version)))?;
+                }
                 (Note::Unreached(members), _) => self.contact.set_unreached(members),
                 (Note::Refused { reason, commands, puts }, _) => {
                     self.server.local().refusals.count_reported(&reason, commands, puts);

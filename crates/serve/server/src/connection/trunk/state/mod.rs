@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use beanpole_coordination::versions::ClientTooOld;
 use beanpole_protocol::Reply;
 use beanpole_protocol::trunk::{
     ANSWERED_OPEN_IN_EPOCH, ChannelNumber, ClientFrame, FrameError, MemberFrame, Token,
@@ -42,6 +43,9 @@ pub(super) enum Breach {
     /// The input is not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
+    /// Its release is not supported.
+    #[error(transparent)]
+    TooOld(#[from] ClientTooOld),
     /// It has opened a channel that exists.
     #[error("channel {0} is in use")]
     InUse(u32),
@@ -90,8 +94,8 @@ pub(super) struct TrunkState {
     pub(super) input_bytes: usize,
     /// The client's permissions; `None`: it may do everything.
     authorizer: Option<Authorizer>,
-    /// The client accepts early replies.
-    allows_early: bool,
+    /// The release that the client has reported, which it does before its first session.
+    version: Option<String>,
     subscription: Subscription,
     contact: Contact,
 }
@@ -121,7 +125,7 @@ impl TrunkState {
             input_bytes: 0,
             subscription: Subscription::default(),
             contact,
-            allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
+            version: None,
             authorizer: transport
                 .with_state(|state| state.pipeline.authorizer().map(Authorizer::for_another)),
         }
@@ -225,8 +229,10 @@ impl TrunkState {
         let Action::Attach { token, opens, lease_millis, .. } = attach else {
             unreachable!("a channel begins by attaching a session")
         };
+        ClientTooOld::check(self.version.as_deref())?;
         if self.waits_on_forbidden_tube(&token) {
-            self.push(&self.forbidden(channel));
+            // After `lapsed`, the client could conclude that the session was never opened, and repeat its commands.
+            self.push(&MemberFrame::Closed { channel });
             return Ok(());
         }
         let number = self.server.clients.add_channel(trunk);
@@ -237,8 +243,7 @@ impl TrunkState {
                 Some(_) if queue.session_epoch() != epoch => return None,
                 Some(epoch) => EarlyAction::OpenInEpoch { token, lease_millis, epoch },
             };
-            (opens && self.allows_early && !queue.has_leased_session(&token))
-                .then_some(Action::Early(open))
+            (opens && !queue.has_leased_session(&token)).then_some(Action::Early(open))
         });
         let is_fenced = epoch.is_some() && early.is_some();
         let needs_retry = epoch.is_some() && !is_fenced && !planted::is(Bug::OpeningUnfenced);
@@ -247,9 +252,7 @@ impl TrunkState {
         self.channels.insert(number, begun);
         self.contact.set_sessions(self.channels.len());
         let resuming = self.authorizer.as_ref().filter(|_| early.is_none());
-        if let Some(rescope) =
-            resuming.map(|it| it.rescope(token)).filter(|it| self.server.admits(it))
-        {
+        if let Some(rescope) = resuming.map(|it| it.rescope(token)) {
             self.server.submit(Op::plain(number, Turn(0), rescope));
         }
         self.server.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
@@ -269,15 +272,6 @@ impl TrunkState {
             Some(authorizer.may_resume(&scope, self.server.local()))
         });
         may_resume == Some(false)
-    }
-
-    /// The reply to a client that may not resume its session. A client that accepts early replies must not get
-    /// `lapsed`: it could conclude that the session was never opened, and repeat its commands.
-    fn forbidden(&self, channel: ChannelNumber) -> MemberFrame {
-        match self.allows_early {
-            true => MemberFrame::Closed { channel },
-            false => MemberFrame::Lapsed { channel },
-        }
     }
 
     fn find(&mut self, channel: ChannelNumber) -> Option<&mut Channel> {
@@ -325,10 +319,10 @@ impl TrunkState {
         let last_word = match (&mut found.stage, outcome) {
             (Stage::Attaching(early), Outcome::Attached(session)) if early.is_forbidden => {
                 // A session with unreported outcomes must survive for its lease, in case this reply is lost.
-                let stays = self.allows_early && !session.kept.is_empty();
+                let stays = !session.kept.is_empty();
                 let end = if stays { Action::Detach } else { Action::Close };
                 self.server.submit(Op::plain(number, Turn(0), end));
-                self.forbidden(channel)
+                MemberFrame::Closed { channel }
             }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {
                 return self.attached(number, Opening::Applied(*attachment));
@@ -387,8 +381,8 @@ impl TrunkState {
             Opening::Submitted | Opening::Sequenced => (true, Attachment::default()),
         };
         let authorizer = self.authorizer.as_ref().map(Authorizer::for_another);
-        let mut pipeline = Pipeline::of_channel(number, channel, turn, waiting, self.allows_early)
-            .with_authorizer(authorizer);
+        let mut pipeline =
+            Pipeline::of_channel(number, channel, turn, waiting).with_authorizer(authorizer);
         if is_early {
             pipeline.opened_early(is_sequenced);
         }

@@ -1,0 +1,80 @@
+//! Brings data of any earlier release to [`Level::FLOOR`], below which this version does not serve.
+//!
+//! A leader of this version puts the rise into its first entry. That needs only a quorum of members that know the floor, so
+//! old data serves with a member missing. Each member marks its directory before it stores the entry, and an older one
+//! refuses it. Without such a quorum the leader hands over, so that one member that was upgraded too early does not stop
+//! an old cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::Cluster;
+use crate::cluster::refusal::{Refusal, until};
+use beanpole_coordination::roster::Members;
+use beanpole_coordination::versions::{OLDEST_VERSION, VERSION, known_by};
+use beanpole_queue::Level;
+use beanpole_system::chain::Chain;
+
+/// How long a new leader waits for the versions of the others, and a follower for the rise.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How often a member repeats why it does not serve.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+
+impl Cluster {
+    /// On a new leader, whether the floor is active, or may be proposed.
+    pub(crate) async fn may_use_floor(self: Arc<Self>) -> bool {
+        if self.level() >= Level::FLOOR {
+            return true;
+        }
+        if !until(PATIENCE, || self.quorum_knows_floor()).await {
+            tracing::error!(target: "beanpole", "{}", self.below_floor());
+            self.hand_over_any().await;
+            return false;
+        }
+        let Err(error) = self.mark_directory(Level::FLOOR).await else { return true };
+        tracing::error!(target: "beanpole", "cannot upgrade the data directory: {}", Chain(&error));
+        sleep(PATIENCE).await;
+        false
+    }
+
+    /// Waits until the floor is active. Only a leader of an earlier release keeps it waiting.
+    pub(crate) async fn floor_is_reached(&self) {
+        let mut pause = PATIENCE;
+        while timeout(pause, self.level_is(Level::FLOOR)).await.is_err() {
+            tracing::error!(target: "beanpole", "{}", self.below_floor());
+            pause = REMINDER_INTERVAL;
+        }
+    }
+
+    /// Refuses to forward a change to a leader that may be too old to understand it. The directory is asked, because the
+    /// applied level is also low during a replay.
+    pub(in crate::cluster) fn require_floor(&self) -> Result<(), Refusal> {
+        match self.store.level() >= Level::FLOOR {
+            true => Ok(()),
+            false => Err(Refusal::Request(self.below_floor())),
+        }
+    }
+
+    fn quorum_knows_floor(&self) -> bool {
+        let knows = |member: &u64| {
+            *member == self.member()
+                || self.version_of(*member).is_some_and(|it| known_by(&it) >= Level::FLOOR)
+        };
+        let has_quorum =
+            |voters: &Members| voters.iter().filter(|it| knows(it)).count() > voters.len() / 2;
+        self.roster().voters.iter().all(has_quorum)
+    }
+
+    fn below_floor(&self) -> String {
+        format!(
+            "member {} cannot serve yet: the cluster is at level {}, but beanpole {VERSION} needs level {}. Upgrade the \
+             other members to {OLDEST_VERSION}, and then run `beanpole cluster finish-upgrade` on one of them",
+            self.member(),
+            self.level().0,
+            Level::FLOOR.0
+        )
+    }
+}
