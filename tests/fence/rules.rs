@@ -25,7 +25,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         says: "old data has other kinds: use `is_invited`, `is_invitation` or `invitation` of `Credential`",
         within: &["src/", "crates/"],
-        except: &["crates/serve/server/src/operator/credentials"],
+        except: &["crates/serve/server/src/operator/access/credentials"],
         names: &["beanpole_queue::CredentialKind"],
     },
     Rule {

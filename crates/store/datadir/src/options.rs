@@ -9,7 +9,7 @@ use beanpole_system::memory::Memory;
 use beanpole_wal::Owner;
 use beanpole_wal::wal::SyncPolicy;
 
-use crate::checkpoint_due::CheckpointLimits;
+use crate::checkpoint::due::CheckpointLimits;
 
 /// Where jobs are stored.
 #[derive(Clone)]

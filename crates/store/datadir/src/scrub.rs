@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
+use crate::checkpoint::listed::ListedRuns;
 use crate::cold::ColdRuns;
 use crate::damage::{Damage, DataFile, DataFiles, Remedy, STEP_BYTES, Use};
-use crate::listed::ListedRuns;
 use crate::state::SharedState;
 use beanpole_cold::RunUid;
 use beanpole_system::chain::Chain;

@@ -14,7 +14,7 @@ use beanpole_system::memory::Memory;
 use beanpole_system::offload;
 use beanpole_system::periodic;
 
-use crate::checkpointing::{Checkpointer, NoCheckpoint};
+use crate::checkpoint::writing::{Checkpointer, NoCheckpoint};
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
 use crate::damage::{Damage, DataFile, Remedy};

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::rate_limited;
 use crate::context::{Authenticator, COUNTED, ServerContext};
-use crate::operator::{Operator, backlog};
+use crate::operator::Operator;
+use crate::operator::jobs::backlog;
 use beanpole_datadir::Damage;
 use beanpole_metrics::{Board, Family, attention_families};
 use beanpole_protocol::admin::{Contact, LimitStatus};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::operator::SLICE_PAUSE;
-use crate::operator::backlog::is_backlog;
+use crate::operator::jobs::backlog::is_backlog;
 use beanpole_queue::HoldRule;
 use beanpole_raft::Administration;
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::operator::{Operator, backlog};
+use crate::operator::Operator;
+use crate::operator::jobs::backlog;
 use beanpole_protocol::CommandName;
 use beanpole_protocol::admin::{Mark, Point, Reply, ShareRequest, Span, TRASH_PREFIX};
 

@@ -1,47 +1,22 @@
 //! Answers admin requests to a running server, and passes those about the cluster itself on to `beanpole_raft`.
 //!
-//! Listings (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`, `staging`) are sent to the
-//! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
-//! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
-//! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
-//! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
-//! connects the member to its peer list. `advice` checks the setup, with the help of `notes` and `survey`.
-//! `agents` finds those that depend on this member. `finished` and `clients`
-//! list what is not replicated, and complete it from the other members through `sharing`.
+//! `jobs` has the requests about jobs, tubes and rules, `access` those about tokens and keys, and `attention` the problems
+//! and the advice. Changes arrive at the leader through [`Delegate`]. All share the `state`, and a caller sees only its
+//! `visible` tubes. `files` serves remote backups. `clients` lists what is not replicated, and completes it from the other
+//! members through `sharing`.
 
 mod access;
-mod advice;
-mod agents;
-pub(crate) mod backlog;
-mod changes;
+mod attention;
 mod clients;
-mod credentials;
-mod declared;
-mod failed;
 mod files;
-mod findings;
-mod finished;
-mod fleets;
 mod followers;
-mod jobs;
+pub(crate) mod jobs;
 mod last_backup;
 mod metrics;
 mod notes;
-mod permitting;
-mod pool_checks;
-mod recovery;
-mod remote;
-mod revoking;
-mod rotation;
-mod rule_checks;
-mod rules;
 mod sharing;
-mod staging;
 mod state;
-mod stats;
-mod survey;
 mod tube_row;
-mod tubes;
 mod visible;
 
 use std::sync::Arc;
@@ -62,9 +37,9 @@ use beanpole_protocol::admin::{
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
 
-pub(crate) use declared::Probes;
-pub(crate) use remote::Remote;
-pub use rule_checks::refusals_of_rules;
+pub(crate) use access::declared::Probes;
+pub(crate) use access::remote::Remote;
+pub use jobs::rule_checks::refusals_of_rules;
 pub(crate) use state::{Operator, SLICE_PAUSE};
 
 /// How long a quorum may take for [`Request::Confirm`]. It outlasts a failover.
@@ -145,7 +120,7 @@ impl Operator {
             followers: followers::Followers::default(),
             rotating: tokio::sync::Mutex::default(),
             tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),
-            settings: findings::common_settings(settings),
+            settings: attention::findings::common_settings(settings),
             client_address,
             checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
             last_backup,

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::checkpoint::restore::read_runs;
 use crate::damage::{DataFile, DataFiles};
 use crate::error::OpenError;
-use crate::restore::read_runs;
 use beanpole_wal::checkpoint::CheckpointReader;
 use beanpole_wal::error::{Context, Part, StorageError};
 

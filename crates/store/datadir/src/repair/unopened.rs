@@ -7,12 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::download::Download;
-use crate::backup::open_runs;
+use crate::checkpoint::restore::{read_runs, verify_queue};
 use crate::codec::{self, SnapshotMeta};
 use crate::damage::{Damage, DataFile, DataFiles};
 use crate::error::OpenError;
 use crate::options::{Durability, OpenOptions};
-use crate::restore::{read_runs, verify_queue};
+use crate::rebuild::backup::open_runs;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::chain::Chain;
 use beanpole_system::simulated::reached;

@@ -5,8 +5,8 @@ use beanpole_testing::golden;
 use bytes::Bytes;
 
 use super::*;
+use crate::checkpoint::restore::CheckpointRecord;
 use crate::codec::{self, DecodeError, Membership, SnapshotMeta, Vote};
-use crate::restore::CheckpointRecord;
 
 fn membership(at: EntryId, members: &[u64]) -> Membership {
     let addresses = members.iter().map(|id| (*id, format!("10.0.0.{id}:11301"))).collect();

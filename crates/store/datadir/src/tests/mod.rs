@@ -16,8 +16,8 @@ use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
 use beanpole_testing::sim::SimDisk;
 use beanpole_wal::wal::{EntryId, SyncPolicy};
 
-use crate::checkpointing::Checkpointer;
-use crate::snapshot::ReceiverContext;
+use crate::checkpoint::snapshot::ReceiverContext;
+use crate::checkpoint::writing::Checkpointer;
 use crate::{CheckpointLimits, Durability, FIRST_MEMBER, Host, OpenOptions, Store, Upkeep};
 
 mod cost;

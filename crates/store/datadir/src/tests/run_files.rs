@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::sides::*;
 use super::*;
-use crate::snapshot::{SendError, SnapshotSource};
+use crate::checkpoint::snapshot::{SendError, SnapshotSource};
 use crate::snapshot_source::RunsToSend;
 
 /// So little that most jobs go to run files.

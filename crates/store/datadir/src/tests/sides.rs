@@ -10,10 +10,10 @@ use bytes::Bytes;
 
 use super::*;
 use crate::SharedState;
-use crate::codec::Vote;
-use crate::snapshot::{
+use crate::checkpoint::snapshot::{
     Call, CallError, Receiver, Response, SendError, SnapshotSource, installed, send,
 };
+use crate::codec::Vote;
 
 /// The receiver's answer when it has installed a snapshot.
 pub(super) const INSTALLED: Vote = Vote { term: 90, member: 2, committed: true };

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use super::sides::*;
 use super::*;
-use crate::codec::Vote;
-use crate::snapshot::{
+use crate::checkpoint::snapshot::{
     Call, CallError, Receiver, ReceiverContext, Response, SendError, SnapshotSource, send,
 };
+use crate::codec::Vote;
 use crate::snapshot_source::RunsToSend;
 
 #[tokio::test]

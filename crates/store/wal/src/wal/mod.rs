@@ -31,6 +31,7 @@ use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::worker::Worker;
 
+mod files;
 mod hard;
 mod index;
 mod lanes;
@@ -44,7 +45,6 @@ pub mod remains;
 mod replay;
 mod segment;
 mod shared;
-mod survey;
 mod thread;
 mod types;
 mod verification;

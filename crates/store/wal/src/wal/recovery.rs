@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Recovered;
+use super::files::{SegmentFile, Survey};
 use super::hard::{self, Hard, Manifest};
 use super::index::{Event, Written};
 use super::queue::Op;
@@ -19,7 +20,6 @@ use super::record::{Frame, HEADER_BYTES};
 use super::replay::Replay;
 use super::segment::{HEAD_BYTES, Head, OpenSegment, Segment};
 use super::shared::{Shared, Spare};
-use super::survey::{SegmentFile, Survey};
 use super::types::next_after;
 use super::writer::{Position, SEAL_BYTES, Writer};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};

@@ -8,11 +8,11 @@
 use bytes::Bytes;
 
 use super::EntryId;
+use super::files::SegmentFile;
 use super::index::{Event, Point, PointRule};
 use super::reader::{Record, Scanner};
 use super::record::{ALIGNMENT, Invalid, Kind};
 use super::segment::{HEAD_BYTES, Head};
-use super::survey::SegmentFile;
 use super::types::next_after;
 use crate::error::{Context, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};

@@ -1,0 +1,374 @@
+//! What operators change in tubes, as the leader does it: step by step, each one entry of the log.
+
+use std::time::Duration;
+
+use super::listing::WALK_LIMIT;
+use crate::operator::state::Operator;
+use crate::operator::tube_row::Listing;
+use crate::operator::visible::Visible;
+use beanpole_protocol::admin::{
+    JobChange, JobChangeRequest, JobSelection, JobState, JobsChanged, PauseRequest, PutRequest,
+    Reply, Request,
+};
+use beanpole_protocol::{TubeName, TubePattern};
+use beanpole_queue::{
+    Body, CommandStart, JobId, JobWalk, LogicalTime, OperatorAction, OperatorOutcome, Take,
+};
+use beanpole_raft::{Refusal, until};
+
+/// How long new jobs wait for memory.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a job needs beside its body, bytes, until the queue counts it.
+const JOB_BYTES: u64 = 512;
+
+/// As `after`: the step changes nothing, and returns the cursor at which the command starts.
+const START: &str = "start";
+
+/// The request for the first cursor of a bulk command.
+fn start_request(step: &JobChangeRequest) -> Request {
+    Request::ChangeJobs(JobChangeRequest { after: Some(START.to_owned()), ..step.clone() })
+}
+
+/// Whether a request may be carried out twice. Asking for the first cursor changes nothing, even for a copy.
+fn is_repeatable(request: &Request) -> bool {
+    let is_start =
+        matches!(request, Request::ChangeJobs(step) if step.after.as_deref() == Some(START));
+    is_start || request.properties().is_repeatable
+}
+
+/// The most jobs or tubes that change in one step.
+const STEP_MAX: usize = 1000;
+
+/// The most bytes of bodies that are copied in one step, and one body more.
+const COPIED_BYTES_MAX: u64 = 1 << 20;
+
+/// The most cold bodies that are copied in one step. Each can be a read from the disk, for which all clients wait.
+const COPIED_COLD_BODIES_MAX: usize = 250;
+
+impl Operator {
+    /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
+    /// repeated after a failover, the new leader must not choose a later one.
+    pub(in crate::operator) async fn ask_for_change(
+        &self,
+        mut request: Request,
+        operator: Option<String>,
+    ) -> Result<Reply, Refusal> {
+        let is_retry = matches!(
+            &request,
+            Request::ChangeJobs(JobChangeRequest { change: JobChange::Retry { .. }, .. })
+        );
+        if !is_retry
+            && matches!(&request, Request::ChangeJobs(step) if step.selection.failed.is_some())
+        {
+            // No precondition checks this condition.
+            return Err(Refusal::Request("only a retry can select failed jobs".to_owned()));
+        }
+        if let Request::ChangeJobs(step) = &mut request
+            && step.after.is_none()
+        {
+            let start = start_request(step);
+            match self.member.ask_leader(&start, is_repeatable(&start)).await? {
+                Reply::JobsChanged(start) if start.next.is_some() => step.after = start.next,
+                other => return Ok(other),
+            }
+        }
+        let is_repeatable = is_repeatable(&request);
+        let request = match (request, operator) {
+            (Request::ChangeJobs(step), Some(operator)) => Request::ChangeJobsBy { step, operator },
+            (request, _) => request,
+        };
+        self.member.ask_leader(&request, is_repeatable).await
+    }
+
+    /// Changes the jobs of one step.
+    pub(in crate::operator) async fn change_jobs(
+        &self,
+        request: &JobChangeRequest,
+        operator: Option<&str>,
+    ) -> Result<Reply, Refusal> {
+        let JobChangeRequest { selection, change, after, limit } = request;
+        // Refused even if no job matches.
+        action_of(change, Vec::new())?;
+        // A copy reads its bodies when it is applied, so a damaged one would end every replay of that entry.
+        let is_damaged = self.member.damage().is_some_and(|it| !it.damaged().is_empty());
+        if is_damaged && matches!(change, JobChange::CopyTo(_)) {
+            let why =
+                "jobs cannot be copied while a file is damaged: see `beanpole cluster status`";
+            return Err(Refusal::Request(why.to_owned()));
+        }
+        let states = changed_states(change, &selection.states);
+        if states.is_empty() {
+            return Ok(Reply::JobsChanged(JobsChanged::default()));
+        }
+        let mut selection = JobSelection { states, ..selection.clone() };
+        if matches!(change, JobChange::Retry { .. }) {
+            selection.failed.get_or_insert_default();
+        }
+        self.member.require_applied().await?;
+        let cursor = after.as_deref().filter(|after| *after != START).map(split_cursor);
+        let mut walk = self.begin_walk(&selection, cursor.map(|(position, _)| position))?;
+        let now = || self.member.read(|queue, _| queue.command_start());
+        let start = cursor.and_then(|(_, start)| start).unwrap_or_else(now);
+        let most = limit.map_or(STEP_MAX, |limit| STEP_MAX.min(limit.get() as usize));
+        let mut changed = 0;
+        if after.as_deref() != Some(START) {
+            let jobs = self.select(&mut walk, change, most).await?;
+            let precondition = walk.precondition(start);
+            changed = change_all(change, &jobs, |action| {
+                self.member.operate_as(operator, action, Some(&precondition))
+            })
+            .await?;
+        }
+        let next = walk
+            .next()
+            .map(|position| format!("{position}@{}:{}", start.time.0, start.next_burial));
+        Ok(Reply::JobsChanged(JobsChanged { jobs: changed, looked_at: walk.looked_at(), next }))
+    }
+
+    /// Selects the jobs of one step, at most `most`, and waits for the memory that they need.
+    async fn select(
+        &self,
+        walk: &mut JobWalk,
+        change: &JobChange,
+        most: usize,
+    ) -> Result<Vec<JobId>, Refusal> {
+        let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
+        let is_copied = matches!(change, JobChange::CopyTo(_));
+        let (mut copied_bytes, mut cold_bodies, mut damaged) = (0, 0, None);
+        self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
+            let stays = match change {
+                JobChange::MoveTo(to) => to == queue.tube_of(job).as_str(),
+                JobChange::Retry { unknown_to: None } => !queue.knows_origin(job),
+                _ => false,
+            };
+            if stays {
+                return Take::Taken;
+            }
+            if jobs.len() == most
+                || copied_bytes >= COPIED_BYTES_MAX
+                || cold_bodies == COPIED_COLD_BODIES_MAX
+            {
+                return Take::Full;
+            }
+            if is_copied && queue.inspect_body(job.body(), 0..usize::MAX).is_none() {
+                damaged = Some(id);
+                return Take::Full;
+            }
+            jobs.push(id);
+            if is_copied {
+                bodies.push(job.body().length());
+                copied_bytes += job.body().length();
+                cold_bodies += usize::from(matches!(job.body(), Body::Cold(_)));
+            }
+            Take::Taken
+        })
+        .await;
+        if let Some(JobId(id)) = damaged {
+            let why = format!(
+                "job {id} cannot be copied, because it is damaged: see `beanpole cluster status`"
+            );
+            return Err(Refusal::Request(why));
+        }
+        // Jobs from the disk come into memory when they move.
+        if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_) | JobChange::Retry { .. }) {
+            self.require_room(&bodies).await?;
+        }
+        Ok(jobs)
+    }
+
+    /// Pauses tubes, or ends their pauses.
+    pub(in crate::operator) async fn pause(
+        &self,
+        request: &PauseRequest,
+    ) -> Result<Reply, Refusal> {
+        let PauseRequest { tubes, seconds } = request;
+        let pattern =
+            TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
+        let (mut names, mut changed) = (Vec::new(), 0);
+        self.member.require_applied().await?;
+        let listing =
+            self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
+        self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
+        let is_unknown = names.is_empty();
+        if is_unknown {
+            names.extend(pattern.name());
+        }
+        for tubes in names.chunks(STEP_MAX) {
+            let (tubes, seconds) = (tubes.to_vec(), *seconds);
+            let outcome =
+                self.member.operate(OperatorAction::Pause { tubes, seconds }, None).await?;
+            if outcome.lacks_room && pattern.name().is_some() {
+                return Err(tube_limit(pattern.as_str()));
+            }
+            changed += outcome.changed;
+        }
+        let (tubes, are, were) =
+            if changed == 1 { ("tube", "is", "was") } else { ("tubes", "are", "were") };
+        let mut text = match seconds {
+            0 => format!("{changed} paused {tubes} {were} resumed"),
+            &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
+            _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
+        };
+        if *seconds > 0 && pattern.name().is_none() {
+            text += ". A pattern covers only the tubes that exist now, and an empty tube may not exist: pause each \
+                     tube or pool that must stop by its name";
+        }
+        if is_unknown && changed > 0 {
+            text += &format!(
+                ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
+            );
+        }
+        Ok(Reply::Done { text })
+    }
+
+    /// Puts a job, also in the place of another.
+    pub(in crate::operator) async fn put(&self, put: &PutRequest) -> Result<Reply, Refusal> {
+        let PutRequest { tube, priority, delay, ttr, body, replaces } = put.clone();
+        self.require_room(&[body.0.len() as u64]).await?;
+        let action = OperatorAction::Put {
+            tube: tube_named(&tube)?,
+            priority,
+            delay,
+            ttr,
+            body: body.0.into(),
+            replaces: replaces.map(JobId),
+        };
+        match (self.member.operate(action, None).await?, replaces) {
+            (OperatorOutcome { lacks_room: true, .. }, _) => Err(tube_limit(&tube)),
+            (OperatorOutcome { inserted: Some(job), .. }, _) => Ok(Reply::Inserted { id: job.0 }),
+            (_, replaced) => Err(Refusal::Request(format!(
+                "job {} is reserved or no longer exists, so it was not replaced",
+                replaced.unwrap_or_default()
+            ))),
+        }
+    }
+
+    /// Waits until there is room for jobs with bodies of these lengths, as a `put` does.
+    pub(in crate::operator) async fn require_room(&self, bodies: &[u64]) -> Result<(), Refusal> {
+        let bytes: u64 = bodies.iter().map(|bytes| JOB_BYTES + bytes).sum();
+        let memory = &self.server.memory;
+        if !until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
+            return Err(no_capacity("job memory is full"));
+        }
+        let storage = &self.server.facts.storage;
+        match bodies.iter().all(|bytes| storage.admits(*bytes as usize)) {
+            true => Ok(()),
+            false if storage.quorum_allowance().has_refused() => {
+                Err(no_capacity("the disks of other members are full"))
+            }
+            false => Err(no_capacity("the disk is full")),
+        }
+    }
+}
+
+/// Changes the jobs of one step through `operate`, which may handle only the first ones at a time.
+async fn change_all<F: Future<Output = Result<OperatorOutcome, Refusal>>>(
+    change: &JobChange,
+    mut jobs: &[JobId],
+    mut operate: impl FnMut(OperatorAction) -> F,
+) -> Result<u64, Refusal> {
+    let mut changed = 0;
+    while !jobs.is_empty() {
+        let outcome = match operate(action_of(change, jobs.to_vec())?).await {
+            // The next leader would be asked for the whole step, and copy its first jobs again.
+            Err(Refusal::Moved) if changed > 0 && matches!(change, JobChange::CopyTo(_)) => {
+                return Err(Refusal::Uncertain);
+            }
+            outcome => outcome?,
+        };
+        if outcome.lacks_room {
+            return Err(tube_limit(match change {
+                JobChange::MoveTo(to) | JobChange::CopyTo(to) => to,
+                _ => "for a retried job",
+            }));
+        }
+        changed += outcome.changed;
+        jobs = &jobs[usize::try_from(outcome.looked_at).unwrap_or(jobs.len())..];
+    }
+    Ok(changed)
+}
+
+/// Splits a cursor into the position of the walk and the start of the command. A
+/// malformed cursor is returned whole, for the walk to reject.
+fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
+    let split = || {
+        let (position, start) = cursor.split_once('@')?;
+        let (time, next_burial) = start.split_once(':')?;
+        let (time, next_burial) = (LogicalTime(time.parse().ok()?), next_burial.parse().ok()?);
+        Some((position, Some(CommandStart { time, next_burial })))
+    };
+    split().unwrap_or((cursor, None))
+}
+
+fn no_capacity(cause: &str) -> Refusal {
+    Refusal::Request(format!("no capacity for more jobs: {cause}"))
+}
+
+fn tube_limit(tube: &str) -> Refusal {
+    Refusal::Request(format!(
+        "cannot create tube {tube}: the tube limit is reached. Raise it with `beanpole cluster limits`"
+    ))
+}
+
+fn tube_named(name: &str) -> Result<TubeName, Refusal> {
+    TubeName::new(name.as_bytes()).map_err(|error| Refusal::Request(format!("`{name}`: {error}")))
+}
+
+/// The states of jobs that a change can change, among those that are selected.
+fn changed_states(change: &JobChange, selected: &[JobState]) -> Vec<JobState> {
+    let is_selected = |state: &&JobState| selected.is_empty() || selected.contains(state);
+    change.states().iter().filter(is_selected).copied().collect()
+}
+
+fn action_of(change: &JobChange, jobs: Vec<JobId>) -> Result<OperatorAction, Refusal> {
+    Ok(match change {
+        JobChange::Delete => OperatorAction::Delete { jobs },
+        JobChange::Kick => OperatorAction::Kick { jobs },
+        JobChange::Bury => OperatorAction::Bury { jobs },
+        JobChange::MoveTo(to) => OperatorAction::Move { jobs, to: tube_named(to)? },
+        JobChange::CopyTo(to) => OperatorAction::Copy { jobs, to: tube_named(to)? },
+        JobChange::Retry { unknown_to } => OperatorAction::Retry {
+            jobs,
+            unknown_to: unknown_to.as_deref().map(tube_named).transpose()?,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result of a step of three jobs whose leader is deposed after `entries` entries of one job each.
+    async fn deposed_after(entries: usize, change: &JobChange) -> Refusal {
+        let one = OperatorOutcome { looked_at: 1, changed: 1, ..OperatorOutcome::default() };
+        let mut outcomes = std::iter::repeat_n(one, entries);
+        let operate = |_| std::future::ready(outcomes.next().ok_or(Refusal::Moved));
+        change_all(change, &[1, 2, 3].map(JobId), operate).await.expect_err("the step is cut short")
+    }
+
+    #[tokio::test]
+    async fn a_copy_step_is_repeated_after_a_failover_only_if_nothing_was_copied() {
+        let copy = JobChange::CopyTo("copies".into());
+        assert!(matches!(deposed_after(0, &copy).await, Refusal::Moved));
+        assert!(matches!(deposed_after(1, &copy).await, Refusal::Uncertain));
+        assert!(matches!(deposed_after(1, &JobChange::Kick).await, Refusal::Moved));
+        let step = JobChangeRequest {
+            selection: JobSelection::default(),
+            change: copy,
+            after: None,
+            limit: None,
+        };
+        assert!(is_repeatable(&start_request(&step)));
+        assert!(!is_repeatable(&Request::ChangeJobs(step)));
+    }
+
+    #[test]
+    fn cursors_with_and_without_a_start_are_read() {
+        let start = CommandStart { time: LogicalTime(5), next_burial: 6 };
+        assert_eq!(split_cursor("id:1:2@5:6"), ("id:1:2", Some(start)));
+        for whole in ["id:1:2", "id:1:2@5", "id:1:2@x:6"] {
+            assert_eq!(split_cursor(whole), (whole, None));
+        }
+    }
+}
