@@ -46,7 +46,7 @@ pub use beanpole_datadir::{
 };
 pub use beanpole_wal::wal::SyncPolicy;
 pub use cluster::{
-    Administration, Delegate, MemberFigures, REPAIR_WAIT_MAX, Refusal, invited, until,
+    Administration, Delegate, MemberFigures, MemberHealth, REPAIR_WAIT_MAX, Refusal, invited, until,
 };
 pub use encoding::{DecodeError, batch, member_addresses, recode_entry};
 pub use failures::FailureFigures;

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, JoinSet};
 
+pub use admin::findings::MemberHealth;
 pub use admin::handle::Administration;
 pub use admin::report::MemberFigures;
 pub use delegate::Delegate;

@@ -148,6 +148,9 @@ impl Operator {
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Rotation(request) => self.rotation(request).await?,
             Request::Status => self.status().await,
+            Request::Problems => {
+                Reply::Problems { problems: self.problems_in(&self.member.examine_all().await) }
+            }
             Request::Confirm => {
                 Reply::Confirmation { is_current: self.is_current_within(CONFIRM_LIMIT).await }
             }

@@ -36,7 +36,6 @@ impl Cluster {
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
             Request::Usage => return self.usage().await,
-            Request::Problems => return Reply::Problems { problems: self.problems().await },
             Request::Findings => return Reply::Findings(self.findings().await),
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,

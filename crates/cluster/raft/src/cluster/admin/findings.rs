@@ -16,11 +16,9 @@ use crate::cluster::Cluster;
 use crate::cluster::known_findings::SyncTotals;
 use crate::cluster::rpc::messages::kind;
 use beanpole_coordination::disk_health::DiskHealth;
-use beanpole_coordination::rollbacks::explanation;
-use beanpole_link::{DialError, Purpose};
+use beanpole_link::{Caller, DialError, Purpose};
 use beanpole_protocol::admin::{
-    Findings, PHASE_NO_MAJORITY, PHASE_SERVING, Problem, ProblemKind, Reply, Request, Setup,
-    ShareRequest,
+    Findings, PHASE_NO_MAJORITY, PHASE_SERVING, Problem, ProblemKind, Reply, Request, ShareRequest,
 };
 use beanpole_system::endpoint::{Endpoint, Unreached, failed_lookups};
 
@@ -31,17 +29,29 @@ const ROUND: Duration = Duration::from_secs(5);
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNC_ROUNDS: u32 = 60;
 
-const FULL_FIX: &str =
-    "free disk space outside of its data directory, enlarge the volume, or let workers finish jobs";
-const BLOCKED_FIX: &str = "free disk space outside of its data directory, or enlarge the volume. Deleting jobs does not help while its log is blocked";
-const SNAPSHOT_FIX: &str =
-    "free disk space, or empty its data directory and replace it while the others have a quorum";
-const SLOW_FIX: &str =
-    "check the disk for errors and other load, or move the data directory to a faster one";
-const QUORUM_FIX: &str =
-    "check that most members are running and can reach each other, and that their disks work";
-const CHECKPOINT_FIX: &str =
-    "check the free space, the permissions of its data directory, and the kernel log";
+/// How long a member may take to examine itself. Together with [`DIAL_TIMEOUT`], it must fit into
+/// the command's 5 s timeout.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// What the Raft member knows about its own health. The server makes problems of it.
+pub struct MemberHealth {
+    /// Whether its log is written in time.
+    pub disk: DiskHealth,
+    /// The mean time of its recent fsyncs, if that is too long.
+    pub slow_sync: Option<Duration>,
+    /// Why it has no space for the snapshot that it needs.
+    pub snapshot_shortage: Option<String>,
+    /// Why it cannot write a checkpoint.
+    pub checkpoint_obstacle: Option<String>,
+    /// Why it cannot write a run file.
+    pub run_failure: Option<String>,
+    /// It serves no clients for lack of a quorum.
+    pub lacks_quorum: bool,
+    /// On the leader, the members that have lost acknowledged entries.
+    pub rolled_back: Vec<u64>,
+    /// Its damaged files. A member that cannot start reports these too, so `repair_state` describes them.
+    pub damage: Vec<Problem>,
+}
 
 /// Keeps the known findings up to date. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
@@ -70,15 +80,59 @@ impl Cluster {
     /// Examines this member, without any I/O.
     pub(super) fn known_findings(&self) -> Findings {
         let delegate = self.delegate.get().and_then(Weak::upgrade);
-        let mut findings = delegate.map(|it| it.findings(self.member())).unwrap_or_default();
-        findings.problems.extend(self.disk_problem());
-        findings.problems.extend(self.damage_problems());
-        findings.problems.extend(self.checkpoint_problem());
-        findings.problems.extend(self.run_file_problem());
-        findings.problems.extend(self.quorum_problem());
-        findings.problems.extend(self.rollback_problems());
+        let findings = delegate.map(|it| it.findings(self.member())).unwrap_or_default();
         let Findings { unreachable, unresolved, .. } = self.known.lock().links.clone();
         Findings { unreachable, unresolved, is_closed: self.phase() != PHASE_SERVING, ..findings }
+    }
+
+    /// The findings of all members, after they have tested their links.
+    pub(super) async fn examine_all(&self) -> BTreeMap<u64, Findings> {
+        let ask = async |(member, address): (u64, String)| {
+            Some((member, self.findings_of(member, &address).await?))
+        };
+        let others = join_all(self.others().into_iter().map(ask));
+        let ((), others) = tokio::join!(self.test_links(), others);
+        self.known.lock().others = others.into_iter().flatten().collect();
+        self.all_known_findings()
+    }
+
+    /// Fetches the findings of `member`. `None` if it is unreachable,
+    /// which this member's own findings report.
+    async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
+        let body = beanpole_json::encode_request(&Request::Findings).ok()?;
+        // Use a dedicated link, so that pings and reads do not queue behind this request.
+        let dialled =
+            tokio::time::timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Control));
+        let mut caller = Caller::new(dialled.await.ok()?.ok()?);
+        match caller.call(kind::ADMIN, &body, ANSWER_TIMEOUT).await {
+            Ok(answer) => match beanpole_json::decode_reply(&answer.body) {
+                Ok(Reply::Findings(findings)) => Some(findings),
+                _ => None,
+            },
+            Err(error) => {
+                let text = format!("member {member} did not report its problems: {error}");
+                let problems =
+                    vec![ProblemKind::Unreachable.found(text, "check its load and its log")];
+                Some(Findings { problems, ..Findings::default() })
+            }
+        }
+    }
+
+    pub(super) fn health(&self) -> MemberHealth {
+        let (state, totals) = (&self.store.state, self.sync_totals());
+        let mean_sync = self.known.lock().syncs.mean_if_often_slow(totals);
+        let others = self.others().into_iter().map(|(member, _)| member);
+        let disk = *self.disk_health.lock();
+        MemberHealth {
+            disk,
+            slow_sync: mean_sync.filter(|mean| *mean > SLOW_SYNC),
+            snapshot_shortage: state.snapshot_shortage(),
+            checkpoint_obstacle: state.checkpoint_obstacle(),
+            run_failure: state.run_failure(),
+            lacks_quorum: self.phase() == PHASE_NO_MAJORITY,
+            rolled_back: others.filter(|it| self.leads() && self.rollbacks.contains(*it)).collect(),
+            damage: self.damage_problems().into_iter().collect(),
+        }
     }
 
     /// The findings of this member, and the last ones of the others.
@@ -89,7 +143,7 @@ impl Cluster {
         all
     }
 
-    pub(super) async fn test_links(&self) {
+    async fn test_links(&self) {
         let mut findings = Findings::default();
         let test = async |(member, address): (u64, String)| {
             (member, tokio::join!(lookup_failure(&address), self.dial_briefly(member, &address)))
@@ -139,36 +193,6 @@ impl Cluster {
         self.links.failures().iter().map(|(_, count)| count).sum::<u64>() + failed_lookups()
     }
 
-    fn quorum_problem(&self) -> Option<Problem> {
-        let text = || format!("member {} has no quorum, so it serves no clients", self.member());
-        (self.phase() == PHASE_NO_MAJORITY).then(|| ProblemKind::NoQuorum.found(text(), QUORUM_FIX))
-    }
-
-    fn rollback_problems(&self) -> impl Iterator<Item = Problem> {
-        let (setup, others) = (self.setup().unwrap_or(Setup::Manual), self.others().into_iter());
-        others.filter(|(member, _)| self.leads() && self.rollbacks.contains(*member)).map(
-            move |(member, _)| {
-                ProblemKind::RolledBack.found(explanation(member), &setup.how_to_replace(member))
-            },
-        )
-    }
-
-    fn checkpoint_problem(&self) -> Option<Problem> {
-        let why = self.store.state.checkpoint_obstacle()?;
-        let text = format!(
-            "member {} cannot write a checkpoint, so its log keeps growing: {why}",
-            self.member()
-        );
-        Some(ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX))
-    }
-
-    fn run_file_problem(&self) -> Option<Problem> {
-        let (member, why) = (self.member(), self.store.state.run_failure()?);
-        let text =
-            format!("member {member} cannot write a run file, so its memory fills up: {why}");
-        Some(ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX))
-    }
-
     fn sync_totals(&self) -> SyncTotals {
         let times = self.store.gauges.sync_times().unwrap_or_default();
         let slow = times.buckets.iter().filter(|(end, _)| end.is_none_or(|end| end > SLOW_SYNC));
@@ -177,33 +201,6 @@ impl Cluster {
             slow: slow.map(|(_, count)| count).sum(),
             time: times.sum,
         }
-    }
-
-    fn disk_problem(&self) -> Option<Problem> {
-        let (member, health) = (self.member(), *self.disk_health.lock());
-        if let Some(why) = self.store.state.snapshot_shortage() {
-            let text = format!("member {member} cannot catch up: {why}");
-            return Some(ProblemKind::DiskFull.found(text, SNAPSHOT_FIX));
-        }
-        let gauges = &self.store.gauges;
-        if health == DiskHealth::Full || !gauges.has_room() || gauges.keeps_running_out() {
-            let text = format!("the disk of member {member} is full, so it refuses puts");
-            let fix = if health == DiskHealth::Full { BLOCKED_FIX } else { FULL_FIX };
-            return Some(ProblemKind::DiskFull.found(text, fix));
-        }
-        let totals = self.sync_totals();
-        let mean = self.known.lock().syncs.mean_if_often_slow(totals).unwrap_or_default();
-        let why = match health {
-            DiskHealth::Well if mean <= SLOW_SYNC => return None,
-            DiskHealth::Well => {
-                format!("an fsync has taken {} ms on average recently", mean.as_millis())
-            }
-            _ => "an fsync is stalled".to_owned(),
-        };
-        Some(
-            ProblemKind::DiskSlow
-                .found(format!("the disk of member {member} is slow: {why}"), SLOW_FIX),
-        )
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
+use super::findings::MemberHealth;
 use super::report::MemberFigures;
 use crate::cluster::Cluster;
 use crate::cluster::delegate::Delegate;
@@ -19,9 +20,10 @@ use crate::reads::confirmed;
 use crate::tube_times::TubeTimes;
 use crate::types::leading;
 use beanpole_coordination::early::Scope;
+use beanpole_coordination::roster::Roster;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::TubeName;
-use beanpole_protocol::admin::{ClusterStatus, Findings, LimitsStatus, Problem, Reply, Request};
+use beanpole_protocol::admin::{ClusterStatus, Findings, LimitsStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
     Level, LogicalTime, MemberId, MissedRun, OperatorAction, OperatorOutcome, Part, Peer,
@@ -56,9 +58,29 @@ impl Administration {
         self.cluster.all_known_findings()
     }
 
-    /// The problems in the result of [`Self::known_findings`].
-    pub fn problems_in(&self, findings: &BTreeMap<u64, Findings>) -> Vec<Problem> {
-        self.cluster.problems_in(findings)
+    /// The same, after every member has examined itself and tested its links.
+    pub fn examine_all(&self) -> BoxFuture<'_, BTreeMap<u64, Findings>> {
+        Box::pin(self.cluster.examine_all())
+    }
+
+    /// What this member knows about its log, its files and its quorum.
+    pub fn health(&self) -> MemberHealth {
+        self.cluster.health()
+    }
+
+    /// The address of a member's port for the others.
+    pub fn address_of(&self, member: u64) -> Option<String> {
+        self.cluster.address_of(member)
+    }
+
+    /// The members, with every set of voters whose majority is needed now.
+    pub fn roster_in_force(&self) -> Roster {
+        self.cluster.roster_in_force()
+    }
+
+    /// The voters of the newest membership.
+    pub fn voters(&self) -> Vec<u64> {
+        self.cluster.with_metrics(|it| it.membership_config.voter_ids().collect())
     }
 
     /// The limits of the queue and their use, from local state only.

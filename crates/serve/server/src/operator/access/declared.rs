@@ -11,10 +11,8 @@ use crate::operator::state::Operator;
 use beanpole_declared::{DeclaredClient, MEMBER_TOKEN_NAME, Member, PROBE_BYTE, Peers};
 use beanpole_link::Guests;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{ClusterStatus, Problem, ProblemKind};
+use beanpole_protocol::admin::ClusterStatus;
 use beanpole_tls::Stream;
-
-const FIX: &str = "do what it says, or else compare the declarations and the logs of all peers";
 
 /// Takes the questions of peers on the member port, and passes other guests on.
 pub(crate) struct Probes {
@@ -107,15 +105,5 @@ impl Operator {
             hash(&peers.declaration().secret.token()).ct_eq(&hash(credentials.token())).into()
         };
         credentials.name() == MEMBER_TOKEN_NAME && self.peers.as_ref().is_some_and(is_its)
-    }
-
-    pub(in crate::operator) fn declaration_problems(
-        &self,
-        member: u64,
-    ) -> impl Iterator<Item = Problem> {
-        let problems = self.peers.iter().flat_map(|peers| peers.problems());
-        problems.map(move |text| {
-            ProblemKind::Declaration.found(format!("member {member}: {text}"), FIX)
-        })
     }
 }

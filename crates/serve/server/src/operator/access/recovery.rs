@@ -3,14 +3,13 @@
 
 use crate::Enrolment;
 use crate::operator::state::Operator;
-use beanpole_protocol::admin::{
-    AccessReply, Problem, ProblemKind, Reply, Request, SealedKeys, SecretText, Setup,
-};
+use beanpole_protocol::admin::{AccessReply, Reply, Request, SealedKeys, SecretText, Setup};
 use beanpole_raft::Refusal;
 use beanpole_system::task;
 use beanpole_tls::{KeyFiles, RecoveryKey, fingerprint};
 
-const SUPERSEDED: &str = "this cluster was superseded by a restore or recovery";
+pub(in crate::operator) const SUPERSEDED: &str =
+    "this cluster was superseded by a restore or recovery";
 
 impl Operator {
     pub(in crate::operator) async fn recovery_key(&self) -> Result<AccessReply, Refusal> {
@@ -56,17 +55,6 @@ impl Operator {
         reply
     }
 
-    pub(in crate::operator) fn key_files_problem(&self, member: u64) -> Option<Problem> {
-        let text = || {
-            format!(
-                "member {member} has missing or damaged key files, so its backups lack the keys, and it may not start again"
-            )
-        };
-        let fix = "put back `secret`, `ca.key` and `ca.pem` in `credentials` in its data directory, or copy them from \
-                   another member, with the server's user as their owner. Then take a backup";
-        self.survey.lock().lacks_key_files.then(|| ProblemKind::KeyFiles.found(text(), fix))
-    }
-
     /// Ends that problem if the files are back.
     pub(in crate::operator) async fn look_for_key_files(&self) {
         let were_missing = self.survey.lock().lacks_key_files;
@@ -84,12 +72,7 @@ impl Operator {
         }
     }
 
-    pub(in crate::operator) fn generation_problem(&self, member: u64) -> Option<Problem> {
-        let text = || format!("member {member} has found that {SUPERSEDED}");
-        self.is_superseded().then(|| ProblemKind::Superseded.found(text(), &self.superseded_fix()))
-    }
-
-    fn superseded_fix(&self) -> String {
+    pub(in crate::operator) fn superseded_fix(&self) -> String {
         let how = match self.peers {
             Some(_) => "start them with empty data directories",
             None => "run `beanpole join` on their hosts with a token of the new cluster",
@@ -97,7 +80,7 @@ impl Operator {
         format!("stop its members instead of replacing any, and {how}")
     }
 
-    fn is_superseded(&self) -> bool {
+    pub(in crate::operator) fn is_superseded(&self) -> bool {
         self.tls.as_ref().is_some_and(|it| it.generations().highest() > it.own_generation())
     }
 

@@ -1,9 +1,11 @@
-//! The server's part of what a member finds out about itself. It must not wait for anything, nor name a tube, because
+//! What a member finds out about itself. It must not wait for anything, nor name a tube, because
 //! every operator and monitor may read it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::operator::access::recovery::SUPERSEDED;
+use crate::operator::access::rotation::UNFINISHED_FIX;
 use crate::operator::state::Operator;
 use crate::settings::Settings;
 use beanpole_protocol::admin::{AdviceKind, Findings, Problem, ProblemKind};
@@ -15,6 +17,9 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(21 * 86_400);
 
 /// A refusal is reported for this long, so that a check from cron sees it.
 const REFUSAL_NOTICE: Duration = Duration::from_mins(10);
+
+const DECLARATION_FIX: &str =
+    "do what it says, or else compare the declarations and the logs of all peers";
 
 impl Operator {
     pub(in crate::operator) fn own_findings(&self, member: u64) -> Findings {
@@ -30,6 +35,7 @@ impl Operator {
             .chain(self.schedule_problem(member))
             .chain(self.crash_loop_problem(member))
             .chain(self.key_files_problem(member))
+            .chain(self.health_problems(member))
             .collect();
         Findings {
             settings: self.settings.clone(),
@@ -62,6 +68,37 @@ impl Operator {
             .into_iter()
             .filter_map(|(kind, detail)| Some((kind.name().to_owned(), detail?)))
             .collect()
+    }
+
+    fn declaration_problems(&self, member: u64) -> impl Iterator<Item = Problem> {
+        let problems = self.peers.iter().flat_map(|peers| peers.problems());
+        problems.map(move |text| {
+            ProblemKind::Declaration.found(format!("member {member}: {text}"), DECLARATION_FIX)
+        })
+    }
+
+    fn rotation_problem(&self, member: u64) -> Option<Problem> {
+        self.keyring.as_ref()?.state().pending?;
+        let text = format!(
+            "member {member} has not finished a key rotation, and still accepts the old keys"
+        );
+        Some(ProblemKind::Rotation.found(text, UNFINISHED_FIX))
+    }
+
+    fn key_files_problem(&self, member: u64) -> Option<Problem> {
+        let text = || {
+            format!(
+                "member {member} has missing or damaged key files, so its backups lack the keys, and it may not start again"
+            )
+        };
+        let fix = "put back `secret`, `ca.key` and `ca.pem` in `credentials` in its data directory, or copy them from \
+                   another member, with the server's user as their owner. Then take a backup";
+        self.survey.lock().lacks_key_files.then(|| ProblemKind::KeyFiles.found(text(), fix))
+    }
+
+    fn generation_problem(&self, member: u64) -> Option<Problem> {
+        let text = || format!("member {member} has found that {SUPERSEDED}");
+        self.is_superseded().then(|| ProblemKind::Superseded.found(text(), &self.superseded_fix()))
     }
 
     fn reload_problem(&self, member: u64) -> Option<Problem> {

@@ -16,8 +16,8 @@ use crate::access::hash;
 use crate::keyring::{Keyring, KeyringState};
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{
-    AccessRequest, KeysReport, NewKeys, Problem, ProblemKind, Reply, Request, RotationReply,
-    RotationRequest, RotationStatus, RotationStep, SecretText,
+    AccessRequest, KeysReport, NewKeys, Reply, Request, RotationReply, RotationRequest,
+    RotationStatus, RotationStep, SecretText,
 };
 use beanpole_queue::Credential;
 use beanpole_raft::Refusal;
@@ -38,7 +38,7 @@ const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanp
                            key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
 
-const UNFINISHED_FIX: &str = "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole \
+pub(in crate::operator) const UNFINISHED_FIX: &str = "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole \
                               cluster remove ID`: none can join until then";
 
 impl Operator {
@@ -96,14 +96,6 @@ impl Operator {
                 "cannot {what} while the cluster's keys are being rotated: {UNFINISHED_FIX}"
             ))),
         }
-    }
-
-    pub(in crate::operator) fn rotation_problem(&self, member: u64) -> Option<Problem> {
-        self.keyring.as_ref()?.state().pending?;
-        let text = format!(
-            "member {member} has not finished a key rotation, and still accepts the old keys"
-        );
-        Some(ProblemKind::Rotation.found(text, UNFINISHED_FIX))
     }
 
     fn follow(&self, name: &str, ca: &str) -> RotationReply {

@@ -67,7 +67,7 @@ impl Operator {
     /// distract from the problems.
     pub(crate) fn add_problems_and_advice(&self, status: &mut ClusterStatus) {
         let findings = self.member.known_findings();
-        status.problems = Some(self.member.problems_in(&findings));
+        status.problems = Some(self.problems_in(&findings));
         if status.phase == PHASE_SERVING {
             let is_shown = |it: &Advice| self.notes.get(&it.shown.kind) != Some(digest(it));
             let advice = advise(&self.facts(status, findings)).into_iter().filter(is_shown);

@@ -1,19 +1,9 @@
 //! Merges and compares the findings of all members. The result is the list of problems that every view shows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use futures_util::future::join_all;
-
-use super::link_check::DIAL_TIMEOUT;
-use crate::cluster::Cluster;
-use crate::cluster::rpc::messages::kind;
-use beanpole_link::{Caller, Purpose};
-use beanpole_protocol::admin::{Findings, Problem, ProblemKind, Reply, Request, Setup};
-
-/// How long a member may take to examine itself. Together with [`DIAL_TIMEOUT`], it must fit into
-/// the command's 5 s timeout.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(2500);
+use crate::operator::state::Operator;
+use beanpole_protocol::admin::{Findings, Problem, ProblemKind, Setup};
 
 const CHECKS: &str = "check its log, the firewall and the certificates";
 const DNS_FIX: &str =
@@ -22,20 +12,9 @@ const SETTINGS_FIX: &str = "use one value on all members, and restart them one a
 const AGENT_FIX: &str = "read the cause in the agent's log. It needs the client port and the member port of every member, a \
                          valid certificate, and current addresses in DNS or --members. Until then, stop a member only if `beanpole cluster check --agents` on that member succeeds";
 
-impl Cluster {
-    /// The problems after all members have tested their links.
-    pub(super) async fn problems(&self) -> Vec<Problem> {
-        let ask = async |(member, address): (u64, String)| {
-            Some((member, self.findings_of(member, &address).await?))
-        };
-        let others = join_all(self.others().into_iter().map(ask));
-        let ((), others) = tokio::join!(self.test_links(), others);
-        self.known.lock().others = others.into_iter().flatten().collect();
-        self.problems_in(&self.all_known_findings())
-    }
-
+impl Operator {
     /// `all` must include this member's findings.
-    pub(super) fn problems_in(&self, all: &BTreeMap<u64, Findings>) -> Vec<Problem> {
+    pub(in crate::operator) fn problems_in(&self, all: &BTreeMap<u64, Findings>) -> Vec<Problem> {
         let links = |kind: ProblemKind,
                      verb,
                      fix: &str,
@@ -43,14 +22,14 @@ impl Cluster {
             let failures = all.iter().flat_map(|(id, it)| of(it).iter().map(|link| (link, *id)));
             let problem = |((target, cause), members): (&(u64, String), String)| {
                 // It may have been removed since the test.
-                let address = self.address_of(*target)?;
+                let address = self.member.address_of(*target)?;
                 let text = format!("{members} cannot {verb} member {target} at {address}: {cause}");
                 Some(kind.found(text, fix))
             };
             grouped(failures).filter_map(problem).collect::<Vec<_>>()
         };
-        let setup = self.setup().unwrap_or(Setup::Manual);
-        let own = &all[&self.member()];
+        let setup = self.setup;
+        let own = &all[&self.member.id()];
         let unreachable_fix = &match self.reaches_quorum(all) {
             true => format!(
                 "start that member, or {CHECKS}. If its data is lost, {}",
@@ -77,7 +56,7 @@ impl Cluster {
     /// The first of two voters can remove the other, which keeps the cluster and all of its jobs. In a declared cluster, the
     /// peer list decides who is a member.
     fn how_to_regain_quorum(&self, setup: Setup) -> String {
-        let (roster, own) = (self.roster_in_force(), self.member());
+        let (roster, own) = (self.member.roster_in_force(), self.member.id());
         let can_continue_alone = roster.is_indispensable(own) && roster.is_first(own);
         match roster.partner_of(own) {
             Some(other) if can_continue_alone && !matches!(setup, Setup::Declared) => {
@@ -91,37 +70,15 @@ impl Cluster {
 
     /// Whether this member reaches a majority of the voters. One that waits for its repair answers, but does not vote.
     fn reaches_quorum(&self, all: &BTreeMap<u64, Findings>) -> bool {
-        let own = &all[&self.member()];
+        let own = &all[&self.member.id()];
         let is_unreachable =
             |id: &u64| own.unreachable.iter().chain(&own.unresolved).any(|it| it.0 == *id);
         let waits_for_repair = |it: &Findings| {
             it.is_closed && it.problems.iter().any(|it| it.kind == ProblemKind::Damaged.name())
         };
         let is_lost = |id: &u64| is_unreachable(id) || all.get(id).is_some_and(waits_for_repair);
-        let voters: Vec<u64> = self.with_metrics(|it| it.membership_config.voter_ids().collect());
+        let voters = self.member.voters();
         voters.iter().filter(|id| !is_lost(id)).count() > voters.len() / 2
-    }
-
-    /// Fetches the findings of `member`. `None` if its version is too old, or if it is unreachable,
-    /// which this member's own findings report.
-    async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
-        let body = beanpole_json::encode_request(&Request::Findings).ok()?;
-        // Use a dedicated link, so that pings and reads do not queue behind this request.
-        let dialled =
-            tokio::time::timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Control));
-        let mut caller = Caller::new(dialled.await.ok()?.ok()?);
-        match caller.call(kind::ADMIN, &body, ANSWER_TIMEOUT).await {
-            Ok(answer) => match beanpole_json::decode_reply(&answer.body) {
-                Ok(Reply::Findings(findings)) => Some(findings),
-                _ => None,
-            },
-            Err(error) => {
-                let text = format!("member {member} did not report its problems: {error}");
-                let problems =
-                    vec![ProblemKind::Unreachable.found(text, "check its load and its log")];
-                Some(Findings { problems, ..Findings::default() })
-            }
-        }
     }
 }
 

@@ -1,0 +1,67 @@
+//! The problems of a member's disk, files and quorum.
+
+use crate::operator::state::Operator;
+use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::rollbacks::explanation;
+use beanpole_protocol::admin::{Problem, ProblemKind};
+use beanpole_raft::MemberHealth;
+
+const FULL_FIX: &str =
+    "free disk space outside of its data directory, enlarge the volume, or let workers finish jobs";
+const BLOCKED_FIX: &str = "free disk space outside of its data directory, or enlarge the volume. Deleting jobs does not help while its log is blocked";
+const SNAPSHOT_FIX: &str =
+    "free disk space, or empty its data directory and replace it while the others have a quorum";
+const SLOW_FIX: &str =
+    "check the disk for errors and other load, or move the data directory to a faster one";
+const QUORUM_FIX: &str =
+    "check that most members are running and can reach each other, and that their disks work";
+const CHECKPOINT_FIX: &str =
+    "check the free space, the permissions of its data directory, and the kernel log";
+
+impl Operator {
+    pub(super) fn health_problems(&self, member: u64) -> Vec<Problem> {
+        let health = self.member.health();
+        let mut problems = Vec::from_iter(self.disk_problem(member, &health));
+        problems.extend(health.damage);
+        for (why, effect) in [
+            (health.checkpoint_obstacle, "a checkpoint, so its log keeps growing"),
+            (health.run_failure, "a run file, so its memory fills up"),
+        ] {
+            let text = why.map(|why| format!("member {member} cannot write {effect}: {why}"));
+            problems.extend(text.map(|text| ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX)));
+        }
+        if health.lacks_quorum {
+            let text = format!("member {member} has no quorum, so it serves no clients");
+            problems.push(ProblemKind::NoQuorum.found(text, QUORUM_FIX));
+        }
+        problems.extend(health.rolled_back.into_iter().map(|other| {
+            ProblemKind::RolledBack.found(explanation(other), &self.setup.how_to_replace(other))
+        }));
+        problems
+    }
+
+    fn disk_problem(&self, member: u64, health: &MemberHealth) -> Option<Problem> {
+        if let Some(why) = &health.snapshot_shortage {
+            let text = format!("member {member} cannot catch up: {why}");
+            return Some(ProblemKind::DiskFull.found(text, SNAPSHOT_FIX));
+        }
+        let (storage, is_blocked) = (&self.server.facts.storage, health.disk == DiskHealth::Full);
+        if is_blocked || !storage.has_room() || storage.keeps_running_out() {
+            let text = format!("the disk of member {member} is full, so it refuses puts");
+            return Some(
+                ProblemKind::DiskFull.found(text, if is_blocked { BLOCKED_FIX } else { FULL_FIX }),
+            );
+        }
+        let why = match health.disk {
+            DiskHealth::Well => {
+                format!(
+                    "an fsync has taken {} ms on average recently",
+                    health.slow_sync?.as_millis()
+                )
+            }
+            _ => "an fsync is stalled".to_owned(),
+        };
+        let text = format!("the disk of member {member} is slow: {why}");
+        Some(ProblemKind::DiskSlow.found(text, SLOW_FIX))
+    }
+}
