@@ -3,11 +3,12 @@
 
     make.py PROGRAM FOLDER [SCENE ..]
 
-makes FOLDER (say `format-5`) with an archive for each scene, and beside it what PROGRAM itself says
+makes FOLDER (say `format-6`) with an archive for each scene, and beside it what PROGRAM itself says
 of a copy of it: a transcript (SCENE.txt), answers to commands (SCENE.json), or both. An archive is
 written once, by the release that its folder is named after, and never again: nobody's data is
-written anew either. PROGRAM must be 0.5.0 or later, and libfaketime, strace and tzdata must be
-installed. Do not run the tests meanwhile, because they use the same addresses.
+written anew either. PROGRAM must be 0.6.0 or later, libfaketime, strace and tzdata must be
+installed, and `unshare --map-root-user --mount` must be allowed. Do not run the tests meanwhile,
+because they use the same addresses.
 
 What a scene holds must mean the same in ten years: a delay or a pause is either over before the
 copy is looked at, or lasts for more than a hundred years. So does the time to run of what is
@@ -26,7 +27,17 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from generator import declared_scenes, history_scenes, operated_scenes, pool_scenes, queue_scenes, transfer_scenes
+from generator import (
+    declared_scenes,
+    disk_scenes,
+    history_scenes,
+    operated_scenes,
+    overrun_scenes,
+    pattern_scenes,
+    pool_scenes,
+    queue_scenes,
+    transfer_scenes,
+)
 from generator.answers import Answers
 from generator.harness import Client, Server, wait_until
 from generator.operated_scenes import member_data, member_hosts, single_flags, single_operator
@@ -60,7 +71,9 @@ def record_single(program, home, scene, stem, use: Callable[[Answers], None] = A
     answers = Answers(single_operator(program, home), server.client, secrets)
     use(answers)
     stem.with_suffix(".json").write_text(answers.text())
-    stem.with_suffix(".txt").write_text(there + "\n" + what_is_given_out(client))
+    # Its many jobs are all alike, and would make a long transcript.
+    if scene is not overrun_scenes.abandoned:
+        stem.with_suffix(".txt").write_text(there + "\n" + what_is_given_out(client))
     server.kill()
 
 
@@ -103,6 +116,14 @@ SCENES = {
     transfer_scenes.staged: partial(record_single, use=Answers.resume_transfers),
     history_scenes.history: partial(record_single, use=Answers.look_at_finished_jobs),
     operated_scenes.maintained: partial(record_cluster, use=Answers.look),
+    disk_scenes.repaired: partial(record_cluster, use=Answers.use_repaired),
+    disk_scenes.repairing: partial(record_cluster, use=Answers.use_repaired),
+    disk_scenes.full: record_queue,
+    overrun_scenes.overdue: partial(record_single, use=Answers.look_at_jobs),
+    overrun_scenes.abandoned: partial(record_single, use=Answers.count_failed_jobs),
+    overrun_scenes.frozen: partial(record_cluster, use=Answers.look_at_jobs),
+    pool_scenes.shared: partial(record_single, use=Answers.use_shared_pools),
+    pattern_scenes.hidden: partial(record_single, use=Answers.use_hidden_rules),
 }
 
 
@@ -136,6 +157,7 @@ def pack(home, contents, stem):
 def main():
     program, folder, names = shutil.which(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:]
     assert program, f"{sys.argv[1]} is not a program"
+    program = str(Path(program).absolute())
     scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
     folder.mkdir(exist_ok=bool(names))
     for name in names or scenes:

@@ -6,7 +6,9 @@ A step is a command with its exit code and JSON, or a connection with the first 
 import json
 from typing import Any
 
+from .disk_scenes import COLD_JOBS, FILLERS
 from .operated_scenes import ZONES
+from .pattern_scenes import EFFECTS
 from .pool_scenes import BURST, SHOPS
 
 # Keys whose values depend on the time, on connections or on the directory.
@@ -35,9 +37,12 @@ class Answers:
         self.steps.append({"converse": replies})
         client.close()
 
-    def take(self, tube: str, jobs_max: int) -> None:
-        """Reserves and deletes jobs, and records their ids, until a reserve gets none."""
-        client, exchanges = self.connect(), []
+    def take(self, tube: str, jobs_max: int, held: int = 0) -> None:
+        """Reserves and deletes jobs, and records their ids, until a reserve gets none.
+
+        The first `held` jobs stay reserved until the end.
+        """
+        client, exchanges, holding = self.connect(), [], []
 
         def say(command: str) -> list[str]:
             words = client.ask(command)[0].split()[:2]
@@ -45,10 +50,15 @@ class Answers:
             return words
 
         say(f"watch {tube}")
-        for _ in range(jobs_max):
+        for at in range(jobs_max):
             if (reply := say("reserve-with-timeout 0")) == ["TIMED_OUT"]:
                 break
-            say(f"delete {reply[1]}")
+            if at < held:
+                holding.append(reply[1])
+            else:
+                say(f"delete {reply[1]}")
+        for job in holding:
+            say(f"delete {job}")
         self.steps.append({"converse": exchanges})
         client.close()
 
@@ -66,6 +76,35 @@ class Answers:
             for tube in ("sms", "push"):
                 self.run(f"tube set {name}-{tube} rate= burst=", lambda it: {"reply": it["reply"]})
         self.run("tube jobs * --sort id")
+
+    def look_at_jobs(self) -> None:
+        self.run("tube list")
+        self.run("tube show", lambda answer: {"rules": answer["rules"]})
+        self.run("tube jobs * --sort id")
+
+    def count_failed_jobs(self) -> None:
+        for line in ("tube list", "tube failed --summary"):
+            self.run(line)
+
+    def use_shared_pools(self) -> None:
+        """The tubes of the jobs that stay reserved are passed over."""
+        self.look_at_jobs()
+        for name in ZONES:
+            self.take(f"{name}-orders", 8, held=2)
+
+    def use_hidden_rules(self) -> None:
+        """Sees which `max_jobs` and `max_reserved` apply to the tubes of `pattern_scenes`, and to new ones."""
+        self.look_at_jobs()
+        for tube in [it.format(name) for name in ZONES for it in (*EFFECTS, "{}.new", "{}-new")]:
+            self.run(f"tube show {tube}", lambda answer: {"rules": answer["rules"]})
+            self.converse(f"use {tube}", *["put 9 0 600 3\r\nnew"] * 4)
+            self.take(tube, 3, held=3)
+
+    def use_repaired(self) -> None:
+        """Takes the jobs of the file that `disk_scenes` has damaged."""
+        self.look_at_members()
+        self.look_at_jobs()
+        self.take("cold", FILLERS + COLD_JOBS)
 
     def resume_transfers(self) -> None:
         """Publishes the staged jobs of `transfer_scenes`, which nobody sees before that."""

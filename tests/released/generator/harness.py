@@ -89,10 +89,10 @@ class Host:
         return answer
 
     def start(self, *words):
-        """Starts a server or an agent."""
+        """Starts a server or an agent, with `home` as its working directory."""
         with open(self.home / "log", "w") as log:
             command = [self.program, *words]
-            self.process = spawn(command, stdout=log, stderr=log, env=self.variables)
+            self.process = spawn(command, stdout=log, stderr=log, env=self.variables, cwd=self.home)
 
     def wait_for(self, pattern):
         """The first match in the output of what was started."""

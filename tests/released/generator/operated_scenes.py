@@ -116,6 +116,21 @@ def created(
     return secrets
 
 
+def plain_cluster(program: str, home: Path, variables: dict[str, str] | None = None) -> tuple[list[Host], Host]:
+    """Three running members without jobs, and an operator. The members get these `variables`."""
+    clock = Clock(home)
+    first, *others = members = member_hosts(program, home, clock.variables | (variables or {}))
+    first.start("cluster", "create", "--certificate-life", FOREVER, *place(HOSTS[0]))
+    first.wait_for("beanpole join ")
+    for member, host in zip(others, HOSTS[1:], strict=True):
+        member.start("join", first.run("cluster", "invite")["token"], *place(host))
+        member.wait_for("This host is member ")
+    wait_until("all members vote", lambda: first.run("cluster", "status")["voters"] == [[1, 2, 3]])
+    operator = remote_operator(program, home, clock.variables)
+    operator.run("login", first.run("cluster", "invite", "--admin", "ops")["token"])
+    return members, operator
+
+
 def place(host):
     return ["--address", host, "--port", BASE_PORT, "--foreground"]
 
