@@ -10,8 +10,9 @@ use beanpole_system::disk::RealDisk;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Left, TURN_ADDRESS, left, take_turn};
-use crate::support::{Client, Host, Target, run_to_end, tube_command};
+use super::hosts::{self, Members};
+use super::{Left, TURN_ADDRESS, format_of, left, take_turn};
+use crate::support::{Client, Host, PATIENCE, Target, run_to_end, tube_command, wait_until};
 
 #[test]
 fn the_data_of_a_server_that_was_killed_under_load_is_complete() {
@@ -84,6 +85,67 @@ fn pools_continue_their_rounds_and_rate_limits_and_coalescing_stay_in_force() {
 }
 
 #[test]
+fn pools_that_share_their_workers_continue_their_rounds() {
+    left("shared").iter().for_each(expect_everything);
+}
+
+/// The level does not rise meanwhile, so the rules must also have their old effect on new jobs.
+#[test]
+fn a_pattern_hides_all_rules_of_broader_ones_in_old_data() {
+    for left in left("hidden") {
+        let format = format_of(&left.data(1));
+        expect_everything(&left);
+        assert_eq!(format_of(&left.data(1)), format, "{}", left.name);
+    }
+}
+
+#[test]
+fn overdue_jobs_return_without_a_failure_and_ended_overruns_keep_their_results() {
+    left("overdue").iter().for_each(expect_everything);
+}
+
+#[test]
+fn the_timeouts_of_abandoned_jobs_continue_from_a_checkpoint() {
+    for left in left("abandoned") {
+        let server = left.single();
+        let port = server.port().expect("it listens on TCP");
+        let connect = || Client::tcp(port).expect("it listens");
+        left.answers().compare(|line| left.command(line), connect);
+    }
+}
+
+#[test]
+fn the_end_of_an_overrun_at_a_frozen_member_is_read_from_the_log() {
+    let _turn = take_turn(hosts::TURN_ADDRESS);
+    for left in left("frozen") {
+        Members::start(&left).compare_answers(&left);
+    }
+}
+
+#[test]
+fn a_member_that_has_repaired_a_run_file_serves_its_jobs() {
+    let _turn = take_turn(hosts::TURN_ADDRESS);
+    left("repaired").iter().for_each(|left| expect_repaired(left, "damaged"));
+}
+
+#[test]
+fn a_member_installs_the_copy_that_a_release_has_downloaded_for_its_repair() {
+    let _turn = take_turn(hosts::TURN_ADDRESS);
+    left("repairing").iter().for_each(|left| expect_repaired(left, "repair"));
+}
+
+#[test]
+fn the_data_of_a_full_disk_is_complete_and_gets_its_reserves_back() {
+    for left in left("full") {
+        let reserves = ["reserve", "wal/reserve"].map(|name| left.data(1).join(name));
+        assert!(!reserves.iter().any(|it| it.exists()), "{}", left.name);
+        let server = left.look(left.server());
+        wait_until("both reserves are back", PATIENCE, || reserves.iter().all(|it| it.exists()));
+        left.take_all(server);
+    }
+}
+
+#[test]
 fn staged_jobs_stay_invisible_until_their_transfers_are_resumed() {
     left("staged").iter().for_each(expect_everything);
 }
@@ -148,6 +210,15 @@ fn expect_everything(left: &Left) {
     let host = left.look(Host::One(Box::new(server)));
     left.answers().compare(|line| left.command(line), || Client::tcp(port).expect("it listens"));
     left.take_all(host);
+}
+
+/// Takes the jobs of the damaged file from the third member, at which the release has left `folder`.
+fn expect_repaired(left: &Left, folder: &str) {
+    assert!(left.home.path().join("3/beanpole/member").join(folder).exists(), "{}", left.name);
+    let members = Members::start(left);
+    members.compare_answers(left);
+    let data = members.machines[2].data();
+    assert!(data.join("damaged").exists() && !data.join("repair").exists(), "{}", left.name);
 }
 
 const FAILURE_RULES: &str = r#"{"failed_to":"failed","max_failures":"1","max_jobs":"5"}"#;
