@@ -16,7 +16,7 @@ use beanpole_console::Console;
 use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
 
-pub(super) const HOW_TO_LOG_IN: &str = "Run `beanpole cluster invite --admin NAME` on a member, and the `login` command \
+pub(super) const HOW_TO_LOG_IN: &str = "Run \"beanpole cluster invite --admin NAME\" on a member, and the `login` command \
     that it prints on the machine with your browser. A single server has its own console: see docs/CONSOLE.md";
 
 /// Serve the web console on this machine, with the name and permissions of your profile

@@ -109,7 +109,7 @@ pub(super) fn copy(
     let plan = block_on(Plan::copy(old, is_forced, backup::members_of)).map_err(setup_failed)?;
     let new = HostLock::of_new_directory(to).map_err(setup_failed)?;
     let mut outcome = write().map_err(backup_failed)?;
-    outcome.text = beanpole_system::shell::with_data_dir(&outcome.text, to);
+    outcome.text = super::pasting::with_data_dir(&outcome.text, to);
     new.carry_out(&plan, 0).map_err(setup_failed)?;
     let command = match Layout::has_credentials(to) {
         false => format!("beanpole --data-dir {}", shell_word(to)),

@@ -197,7 +197,7 @@ pub(super) fn warn_of_foreign(address: &MemberAddress, layout: &Layout) {
     if !address.is_local() {
         say_now(&format!(
             "warning: {} is not an address of this host, so other hosts may be unable to join. If you have mistyped it, \
-             stop the server, delete `address` from {}, and run `beanpole cluster create` with the right one, and the \
+             stop the server, delete `address` from {}, and run `cluster create` with the right one, and the \
              same paths and port",
             address.member(),
             layout.config.display()

@@ -1,9 +1,13 @@
 //! Finds the connection options that the commands in this process's messages need to reach the same cluster.
 
+use std::path::Path;
+use std::sync::LazyLock;
+
 use clap::ArgMatches;
 
+use super::Command;
 use super::connection::{tls_address, variable};
-use beanpole_system::shell;
+use beanpole_system::shell::{self, Connection};
 
 /// The commands whose messages are about the cluster that their options name.
 const COMMANDS: [&str; 10] =
@@ -13,6 +17,9 @@ const LOCAL: [&str; 2] = ["data_dir", "config"];
 
 /// The credentials of a remote cluster that has no profile.
 const FILES: [&str; 4] = ["token_file", "tls_ca", "tls_certificate", "tls_key"];
+
+/// A command with one of these already names its cluster, or asks none.
+const NAMING: [&str; 6] = ["-b", "--data-dir", "--config", "--server", "--profile", "--offline"];
 
 /// Passes on the options and the variables that name the cluster, with the precedence that they have in `connection`.
 /// A variable may have been set for this command alone.
@@ -32,22 +39,50 @@ pub(super) fn remember_connection(line: &ArgMatches) {
         && typed("to").is_some()
         && !(has_only_target_credentials && typed("profile").is_some());
     if has_other_target {
-        return shell::set_connection(option("profile", "TARGET"), true);
+        return shell::set_connection(remote(option("profile", "TARGET")));
     }
-    if let Some(local) = LOCAL.into_iter().find_map(typed) {
-        return shell::set_connection(local, false);
+    if let Some(options) = LOCAL.into_iter().find_map(typed) {
+        return shell::set_connection(local(options));
     }
     let server = typed("server").or(inherited("server").filter(|_| typed("profile").is_none()));
     let profile =
         typed("profile").or(inherited("profile").filter(|_| typed("token_file").is_none()));
-    let is_remote = (server.is_some() || profile.is_some()) && !acts_on_this_host(name, matches);
+    let is_remote = (server.is_some() || profile.is_some())
+        && !acts_on_this_host(&[name, matches.subcommand_name().unwrap_or_default()]);
     if is_remote {
         let files = FILES.into_iter().filter_map(|id| typed(id).or_else(|| inherited(id)));
         let credentials = profile.map_or_else(|| files.collect(), |it| vec![it]);
-        shell::set_connection([Vec::from_iter(server), credentials].concat().join(" "), true);
-    } else if let Some(local) = inherited("data_dir") {
-        shell::set_connection(local, false);
+        shell::set_connection(remote([Vec::from_iter(server), credentials].concat().join(" ")));
+    } else if let Some(options) = inherited("data_dir") {
+        shell::set_connection(local(options));
     }
+}
+
+/// Completes the commands of a message that is about the server in another data directory.
+pub(super) fn with_data_dir(message: &str, dir: &Path) -> String {
+    local(format!("--data-dir {}", shell::word(dir.display()))).add_to(message)
+}
+
+fn local(options: String) -> Connection {
+    Connection { options, is_needed_by: lacks_cluster }
+}
+
+fn remote(options: String) -> Connection {
+    Connection { options, is_needed_by: |words| lacks_cluster(words) && !acts_on_this_host(words) }
+}
+
+/// Whether the command takes the options for both a local and a remote cluster, and has none of them.
+fn lacks_cluster(words: &[&str]) -> bool {
+    static TREE: LazyLock<clap::Command> = LazyLock::new(|| {
+        let mut tree = Command::tree();
+        // This passes the global options down to the subcommands.
+        tree.build();
+        tree
+    });
+    let command =
+        words.iter().fold(&*TREE, |outer, word| outer.find_subcommand(word).unwrap_or(outer));
+    let takes = |id| command.get_arguments().any(|it| it.get_id() == id);
+    takes("data_dir") && takes("server") && !words.iter().any(|word| NAMING.contains(word))
 }
 
 fn value(matches: &ArgMatches, id: &str) -> Option<String> {
@@ -56,9 +91,36 @@ fn value(matches: &ArgMatches, id: &str) -> Option<String> {
 }
 
 /// Such a command ignores the variables of a remote cluster.
-fn acts_on_this_host(name: &str, matches: &ArgMatches) -> bool {
-    matches!(
-        (name, matches.subcommand_name()),
-        ("join" | "restore", _) | ("cluster", Some("create" | "recover"))
-    )
+fn acts_on_this_host(words: &[&str]) -> bool {
+    matches!(words, ["join" | "restore", ..] | ["cluster", "create" | "recover", ..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `@` stands for the options of any cluster, and `%` for those of a local one.
+    #[test]
+    fn only_commands_for_this_cluster_get_its_options_and_only_once() {
+        for marked in [
+            "see `beanpole top@`, set `tokens`, and run `beanpole cluster rotate@` once",
+            r#""beanpole cluster invite" on another member, and `beanpole join TOKEN` here"#,
+            "`beanpole cluster invite@` on another member, whatever words follow",
+            "`beanpole cluster recover%`, or `beanpole cluster recovery-key@`",
+            "`move --resume` has ended: `beanpole move --resume move-1@`",
+            "`beanpole backup --to DIR@`, and `beanpole backup check`",
+            "`beanpole login`, `beanpole console`, or `beanpole token new a --offline`",
+            "`beanpole tube list -b trial`, `beanpole --config c`, and `beanpole top",
+        ] {
+            let message = marked.replace(['@', '%'], "");
+            let at_remote = marked.replace('@', " --profile p").replace('%', "");
+            let at_local = marked.replace(['@', '%'], " --data-dir 'a b'");
+            for text in [&message, &at_remote] {
+                assert_eq!(remote("--profile p".to_owned()).add_to(text), at_remote);
+            }
+            for text in [&message, &at_local] {
+                assert_eq!(with_data_dir(text, Path::new("a b")), at_local);
+            }
+        }
+    }
 }

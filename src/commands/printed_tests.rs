@@ -7,6 +7,7 @@ use std::path::Path;
 
 use clap::error::ErrorKind;
 
+use super::pasting::with_data_dir;
 use super::{Command, server};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -84,6 +85,18 @@ fn every_printed_command_parses_and_each_that_changes_something_has_a_decision()
     );
 }
 
+/// See `beanpole_system::shell` for the forms in which a command is written.
+#[test]
+fn no_command_for_another_host_gets_the_options_of_this_one() {
+    for (path, source) in sources() {
+        let text = with_data_dir(&messages_in(&source), Path::new("HERE"));
+        for rest in text.split("--data-dir HERE` ").skip(1) {
+            let places = ["on a ", "on another", "on one of", "on that", "there"];
+            assert!(!places.iter().any(|it| rest.starts_with(it)), "{path}: {rest:.40}");
+        }
+    }
+}
+
 #[test]
 fn a_wrong_or_incomplete_command_is_noticed() {
     let source = "// `beanpole top`\n\"beanpole link: run `beanpole cluster \\\n   rotat`, `beanpole token new {name}` or `rm x`\"";
@@ -93,11 +106,14 @@ fn a_wrong_or_incomplete_command_is_noticed() {
 
 /// Each command, after the path of its file.
 fn printed() -> Vec<(String, String)> {
-    let files = SOURCES.into_iter().flat_map(files);
-    files
-        .filter(|(path, _)| !LEFT_OUT.iter().any(|it| path.contains(it)))
+    sources()
         .flat_map(|(path, text)| commands_in(&text).into_iter().map(move |it| (path.clone(), it)))
         .collect()
+}
+
+fn sources() -> impl Iterator<Item = (String, String)> {
+    let all = SOURCES.into_iter().flat_map(files);
+    all.filter(|(path, _)| !LEFT_OUT.iter().any(|it| path.contains(it)))
 }
 
 /// The paths and texts of the sources at or below `path`.
@@ -115,13 +131,17 @@ fn files(path: &str) -> Vec<(String, String)> {
     }
 }
 
-/// A command is what follows a backquote and the name of a program, or `beanpole` and a subcommand or flag.
-fn commands_in(source: &str) -> Vec<String> {
+/// The source without tests and comments, and with each string on one line.
+fn messages_in(source: &str) -> String {
     let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let lines =
         product.lines().map(str::trim).filter(|it| !it.starts_with("//") && !it.starts_with("# "));
-    let text =
-        Vec::from_iter(lines).join("\n").replace("\\\n", "").replace("{program} ", "beanpole ");
+    Vec::from_iter(lines).join("\n").replace("\\\n", "").replace("{program} ", "beanpole ")
+}
+
+/// A command is what follows a backquote and the name of a program, or `beanpole` and a subcommand or flag.
+fn commands_in(source: &str) -> Vec<String> {
+    let text = messages_in(source);
     let mut commands = Vec::new();
     for program in ["beanpole"].into_iter().chain(OTHER_PROGRAMS) {
         for (at, _) in text.match_indices(&format!("{program} ")) {

@@ -119,7 +119,7 @@ fn advice_for_a_reinstalled_host_neither_adds_a_member_nor_ends_a_fleet() {
     laptop.output(&login);
     let used_up = reinstalled.run(&login).stderr;
     assert!(
-        used_up.contains("--admin") && !used_up.contains("`beanpole cluster invite`"),
+        used_up.contains("--admin") && !used_up.contains("beanpole cluster invite"),
         "{used_up}"
     );
 

@@ -144,11 +144,11 @@ impl Terminal {
     }
 }
 
-/// The first command that begins with `start`, up to its backquote or the end of its line.
+/// The first command that begins with `start`, up to its closing quote or the end of its line.
 #[track_caller]
 pub(super) fn command_in(text: &str, start: &str) -> String {
     let at = text.find(start).unwrap_or_else(|| panic!("no {start} in {text}"));
-    text[at..].chars().take_while(|it| !"`\n".contains(*it)).collect()
+    text[at..].chars().take_while(|it| !"`\"\n".contains(*it)).collect()
 }
 
 /// Runs a line until it has printed `words`.

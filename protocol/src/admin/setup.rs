@@ -101,12 +101,12 @@ impl Setup {
     pub fn how_to_replace(self, member: impl Display) -> String {
         match self {
             Self::Created => format!(
-                "run `beanpole cluster invite` on another member, and `beanpole join TOKEN --address HOST --replace \
+                "run \"beanpole cluster invite\" on another member, and `beanpole join TOKEN --address HOST --replace \
                  {member}` on its host or a new one"
             ),
             Self::Declared => "start it with an empty data directory".to_owned(),
             Self::Manual => format!(
-                "start it with an empty data directory, and run `beanpole cluster replace {member} ADDRESS` on another member"
+                "start it with an empty data directory, and run \"beanpole cluster replace {member} ADDRESS\" on another member"
             ),
         }
     }

@@ -71,7 +71,7 @@ pub enum StartError {
     #[error(
         "this directory belongs to member {member} of a cluster of {members}: start it with a \
          [cluster] table (--config). If `beanpole join` or `cluster create` wrote that file and it is lost, run \
-         `beanpole cluster invite` on another member, and the printed command here"
+         \"beanpole cluster invite\" on another member, and the printed command here"
     )]
     NeedsCluster {
         /// The number of that member.

@@ -38,7 +38,7 @@ fn story(job: &FinishedJob, now: u64) -> Vec<String> {
     let state = job.state.as_ref().map(word).unwrap_or_default();
     let mut lines = vec![match (job.ran_ms, job.attempts) {
         (Some(ran), 0) => {
-            format!("{start} and being held for {} by `beanpole move`.", duration(ran))
+            format!("{start} and being held for {} by `move`.", duration(ran))
         }
         (Some(ran), attempts) => {
             format!("{start} and running {}, at {}.", duration(ran), attempt(attempts))

@@ -181,8 +181,8 @@ async fn pinned_or_current_ca(
     let former = fetch_former_cas(address).await.unwrap_or_default();
     match certificates(&former).find(|ca| fingerprint(ca) == token.ca) {
         Some(_) if token.role() == Role::Member => Err(SetupError::Refused(
-            "`beanpole cluster rotate` has cancelled this join token: when it has finished, ask for a new one with \
-             `beanpole cluster invite` on a member"
+            "`cluster rotate` has cancelled this join token: when it has finished, ask for a new one with \
+             \"beanpole cluster invite\" on a member"
                 .to_owned(),
         )),
         Some(ca) => Ok(Ok(ca.to_owned())),

@@ -50,7 +50,7 @@ impl RefusalLog {
                 target: "beanpole",
                 suppressed,
                 "`{word}` was refused, because the token {name} lacks the permission {missing}. To add it, run \
-                 `beanpole token set {} --allow ..` on a member, with all permissions that the token needs",
+                 \"beanpole token set {} --allow ..\" on a member, with all permissions that the token needs",
                 shell::word(&name)
             ),
             None => tracing::warn!(

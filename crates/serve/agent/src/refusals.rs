@@ -89,7 +89,7 @@ impl Reason {
                 "unknown or malformed command, for example with an invalid tube name"
             }
             Self::Outage => {
-                "no member has served within --fail-after. Run `beanpole cluster status` on a member. If that serves, this \
+                "no member has served within --fail-after. Run \"beanpole cluster status\" on a member. If that serves, this \
                  agent's token may be revoked, or newer than a restored backup: invite it again"
             }
             Self::Withdrawn => {

@@ -215,7 +215,8 @@ impl Cluster {
     /// The cause and the remedy, for operators.
     pub(super) fn explain_rollback(&self, member: u64) -> String {
         let how = self.setup().map(|it| it.how_to_replace(member));
-        let how = how.as_deref().unwrap_or("`beanpole cluster status` on another member says how");
+        let how =
+            how.as_deref().unwrap_or("\"beanpole cluster status\" on another member says how");
         format!("{}: {how}", beanpole_coordination::rollbacks::explanation(member))
     }
 }

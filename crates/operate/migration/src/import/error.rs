@@ -92,7 +92,7 @@ pub enum ImportError {
     StagedByMove(String),
     /// `move --resume` has published these jobs of the binlog.
     #[error(
-        "nothing was imported: `beanpole move --resume` has already delivered jobs of this binlog. Their ids: {0}. Start \
+        "nothing was imported: `move --resume` has already delivered jobs of this binlog. Their ids: {0}. Start \
          beanstalkd on the binlog, without workers, and delete them there. To import them again, pass --allow-duplicates"
     )]
     DeliveredByMove(String),

@@ -87,7 +87,7 @@ pub enum MoveError {
     NoAdministrator,
     /// `move --resume` has published these jobs, whose source has since come back.
     #[error(
-        "the source has jobs that `beanpole move --resume` has already delivered. Their ids: {0}. Delete them there, and \
+        "the source has jobs that `move --resume` has already delivered. Their ids: {0}. Delete them there, and \
          repeat the command. If this is another server with equal jobs, let its workers finish them"
     )]
     SourceReturned(String),

@@ -51,7 +51,7 @@ pub(super) enum Refusal {
     Moved,
 }
 
-const REJOIN: &str = "If this host has lost its data, run `beanpole cluster invite` on another member, and `beanpole join \
+const REJOIN: &str = "If this host has lost its data, run \"beanpole cluster invite\" on another member, and `beanpole join \
                       TOKEN --address HOST --replace ID` here";
 
 impl Refusal {
@@ -77,7 +77,7 @@ impl Refusal {
             Self::NeedsCluster | Self::NeedsBackup | Self::NeedsNeighbors(_) => format!("another command has changed {dir}: repeat this one"),
             Self::Expected(caller) => format!(
                 "no cluster was created: a running cluster expects a member at this address, and calls it from \
-                 {caller}. {REJOIN}. If that cluster has no quorum, `beanpole cluster status` on a member tells how \
+                 {caller}. {REJOIN}. If that cluster has no quorum, \"beanpole cluster status\" on a member tells how \
                  to recover it. Otherwise, stop the members of that cluster"
             ),
             Self::Healthy { address, is_declared } => format!(
@@ -92,8 +92,8 @@ impl Refusal {
             ),
             Self::ExpectedByManual(caller) => format!(
                 "nothing was changed, because a running member at {caller} expects its peer on this host, and agents \
-                 would use both clusters. If this host has lost its data, start it empty, and run `beanpole cluster \
-                 replace ID ADDRESS` on another member. To replace the whole cluster, stop its members first, or pass --force"
+                 would use both clusters. If this host has lost its data, start it empty, and run \"beanpole cluster \
+                 replace ID ADDRESS\" on another member. To replace the whole cluster, stop its members first, or pass --force"
             ),
             Self::CopyOfHealthy(address) => format!(
                 "nothing was written, because the cluster is running with a quorum at {address}. The copy would have its \
@@ -160,7 +160,7 @@ impl Refusal {
             Self::NoKeys => format!(
                 "{dir} has a queue, but not the keys of a cluster. If it is a single server's, run `beanpole cluster \
                  create --address HOST --data-dir {}` once. If it is a member's with a manual setup, use an empty \
-                 directory, and `beanpole move` the jobs",
+                 directory, and `move` the jobs",
                 shell::word(&dir)
             ),
             Self::NoConfig(flag) => format!("{config} does not exist: pass {flag}"),

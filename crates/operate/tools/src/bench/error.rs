@@ -22,7 +22,7 @@ pub enum BenchError {
     Refused(&'static str, String),
     /// A permission is missing.
     #[error(
-        "the permissions put={0} and work={0} are needed. Run `beanpole token set NAME --allow ..` on a member, with these \
+        "the permissions put={0} and work={0} are needed. Run \"beanpole token set NAME --allow ..\" on a member, with these \
          and all that the agent has now, or choose a permitted tube with --tube"
     )]
     Forbidden(TubeName),
@@ -37,7 +37,7 @@ pub enum BenchError {
     HasWorkers(TubeName),
     /// The tube is not empty.
     #[error(
-        "the tube {0} has jobs. Choose an unused tube with --tube. If an earlier bench has left them, `beanpole tube clear` \
+        "the tube {0} has jobs. Choose an unused tube with --tube. If an earlier bench has left them, `tube clear` \
          deletes them"
     )]
     HasJobs(TubeName),
@@ -47,7 +47,7 @@ pub enum BenchError {
     /// The tube merges puts.
     #[error(
         "the tube {0} has the rule coalesce, so merged jobs look lost. Choose another tube with --tube, or exempt this one \
-         with `beanpole tube set '{0}' coalesce=false --inherit` on a member"
+         with \"beanpole tube set '{0}' coalesce=false --inherit\" on a member"
     )]
     Coalesces(TubeName),
     /// A worker has received the job with this id, which the bench has not put.
@@ -64,7 +64,7 @@ pub enum BenchError {
     ForeignDeletes(TubeName),
     /// The tube has not become empty in time.
     #[error(
-        "jobs are left in the tube {0}. Delete them with `beanpole tube clear '{0}'` on a member when they are no longer reserved"
+        "jobs are left in the tube {0}. Delete them with \"beanpole tube clear '{0}'\" on a member when they are no longer reserved"
     )]
     JobsLeft(TubeName),
     /// The system has refused a thread.

@@ -324,7 +324,7 @@ impl Lifecycle {
                 Err(ServerError::cannot(OPEN_SOCKET)(source))
             }
             Err(error) => {
-                tracing::warn!(%error, "no admin.sock: `beanpole cluster` cannot connect to this server");
+                tracing::warn!(%error, "no admin.sock: `cluster` commands cannot connect to this server");
                 Ok(None)
             }
         }

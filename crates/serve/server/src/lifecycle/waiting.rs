@@ -82,18 +82,18 @@ impl Waiting {
             ),
             Some(member) => format!(
                 "a running cluster expects its member {member} at this address, but the data \
-                 directory is empty. Put its data back, or run `beanpole cluster replace {member} \
-                 {address}` on another member"
+                 directory is empty. Put its data back, or run \"beanpole cluster replace {member} \
+                 {address}\" on another member"
             ),
             None if self.is_created => {
-                "this node has not joined a cluster yet. If `beanpole cluster create` or `beanpole \
-                 join` was interrupted, repeat it"
+                "this node has not joined a cluster yet. If `cluster create` or `join` was \
+                 interrupted, repeat it"
                     .to_owned()
             }
             None => format!(
                 "this node has not joined a cluster. To create one, run `beanpole cluster init` \
-                 here. To join one, run `beanpole cluster add {address}` on a member. If this was a \
-                 member and lost its disk, run `beanpole cluster replace ID {address}` on another \
+                 here. To join one, run \"beanpole cluster add {address}\" on a member. If this was a \
+                 member and lost its disk, run \"beanpole cluster replace ID {address}\" on another \
                  member"
             ),
         }
@@ -114,7 +114,7 @@ impl Waiting {
             };
             return Reply::refused(format!(
                 "no cluster was created: {cause}. If this server was a member and has lost its data, \
-                 run `beanpole cluster replace ID {}` on another member",
+                 run \"beanpole cluster replace ID {}\" on another member",
                 self.address
             ));
         }
@@ -124,7 +124,7 @@ impl Waiting {
         if self.is_created && self.expected.has_other_keys() {
             return Reply::refused(
                 "no cluster was created: a running cluster expects a member at this address. If this host has lost \
-                 its data, run `beanpole cluster invite` on another member, and `beanpole join TOKEN --address HOST \
+                 its data, run \"beanpole cluster invite\" on another member, and `beanpole join TOKEN --address HOST \
                  --replace ID` here. Otherwise, stop the members of that cluster",
             );
         }

@@ -71,7 +71,7 @@ impl Cluster {
     fn below_floor(&self) -> String {
         format!(
             "member {} cannot serve yet: the cluster is at level {}, but beanpole {VERSION} needs level {}. Upgrade the \
-             other members to {OLDEST_VERSION}, and then run `beanpole cluster finish-upgrade` on one of them",
+             other members to {OLDEST_VERSION}, and then run \"beanpole cluster finish-upgrade\" on one of them",
             self.member(),
             self.level().0,
             Level::FLOOR.0

@@ -13,8 +13,8 @@ pub(in crate::operator) const SUPERSEDED: &str =
 
 impl Operator {
     pub(in crate::operator) async fn recovery_key(&self) -> Result<AccessReply, Refusal> {
-        let missing = "this member has no recovery key, because it was not set up by `beanpole cluster create` or \
-                       `beanpole join`: keep copies of its secret, certificates and tokens file with your backups";
+        let missing = "this member has no recovery key, because it was not set up by `cluster create` or \
+                       `join`: keep copies of its secret, certificates and tokens file with your backups";
         let files = self.key_files().await.and_then(|it| it.ok_or_else(|| missing.to_owned()));
         let key = files.map_err(Refusal::Request)?.recovery_key();
         Ok(AccessReply::RecoveryKey { key: SecretText(key.reveal()) })

@@ -264,8 +264,8 @@ impl Operator {
     }
 
     fn enrolment(&self) -> Result<Arc<Enrolment>, Refusal> {
-        let why = "this member cannot issue certificates: it was not set up by `beanpole cluster create` or \
-                   `beanpole join`, and has no tls_ca_key";
+        let why = "this member cannot issue certificates: it was not set up by `cluster create` or \
+                   `join`, and has no tls_ca_key";
         self.current_enrolment().ok_or_else(|| Refusal::Request(why.to_owned()))
     }
 

@@ -121,7 +121,7 @@ impl Operator {
     fn memory_problem(&self, member: u64) -> Option<Problem> {
         let (memory, _) = self.server.admission().spells().find(|(reason, _)| *reason != "disk")?;
         let text = format!("the {memory} of member {member} is full, so it refuses puts");
-        let fix = "add workers, close clients, or raise `memory`. `beanpole cluster memory` on that member shows what uses it";
+        let fix = "add workers, close clients, or raise `memory`. \"beanpole cluster memory\" on that member shows what uses it";
         Some(ProblemKind::MemoryFull.found(text, fix))
     }
 

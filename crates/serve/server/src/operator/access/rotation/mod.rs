@@ -34,7 +34,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for members and a few agents to reconnect to one member, before the next one closes its connections.
 const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 
-const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanpole join`, or its settings name other \
+const NOT_CREATED: &str = "was not set up by `cluster create` or `join`, or its settings name other \
                            key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
 

@@ -138,7 +138,7 @@ fn backup(facts: &Facts) -> Option<Advice> {
         Backup::Missing => {
             "run `beanpole backup --to DIR` with a new directory now, and schedule a nightly backup"
         }
-        _ => "run your usual `beanpole backup` command now, and check that it runs every night",
+        _ => "run your usual `backup` command now, and check that it runs every night",
     };
     advice(AdviceKind::Backup, cause, text, fix)
 }
