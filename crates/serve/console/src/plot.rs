@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(ready.lines[0].path, "M0.0 100.0L2.0 25.0M200.0 0.0M400.0 87.5");
         assert_eq!((ready.lines[0].last.as_str(), ready.lines[0].most.as_str()), ("5", "40"));
         assert_eq!(plots[0].lines[0].last, "1.2");
-        assert_eq!(plots[2].lines[0].last, "1 min 30 s");
+        assert_eq!(plots[2].lines[0].last, "90 s");
         assert_eq!(time_axis(&[sample(0.1, 0.0)], Span::Hour), (0.25, "15 min ago"));
     }
 
@@ -251,7 +251,7 @@ mod tests {
         assert_eq!([&plots[0].lines[0].last, &plots[0].lines[1].last], ["3.0", "1.0"]);
         assert_eq!(
             [&events[0].x, &events[0].text],
-            ["200.0", "Member 2 became the leader 2 min 30 s ago"]
+            ["200.0", "Member 2 became the leader 2 min ago"]
         );
     }
 
@@ -261,6 +261,6 @@ mod tests {
         assert!(plots.iter().all(|plot| plot.lines.iter().all(|line| line.path.is_empty())));
         assert_eq!([0.0, 2.1, 4.0, 5.0, 11.0, 1e6].map(round_up), [2.0, 4.0, 4.0, 10.0, 20.0, 1e6]);
         let times = [0.0, 54.0, 90.0, 3000.0, 4000.0, 1e6].map(|most| time(time_up(most)));
-        assert_eq!(times, ["2 s", "1 min", "2 min", "1 h", "2 h", "20 d"]);
+        assert_eq!(times, ["2 s", "60 s", "2 min", "60 min", "2 h", "20 d"]);
     }
 }

@@ -3,10 +3,8 @@
 use form_urlencoded::Serializer;
 use jiff::Timestamp;
 
+use beanpole_admin::{finished, table};
 use beanpole_protocol::admin::{JobState, TubeStatus};
-
-/// Units of time with their lengths in seconds, the longest first.
-const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("min", 60), ("s", 1)];
 
 /// A whole number, also behind references, as templates hand it over.
 pub(super) trait Number {
@@ -56,25 +54,14 @@ pub(super) fn many(number: impl Number, one: &str) -> String {
     format!("{} {one}{end}", count(number))
 }
 
-/// A time with its two largest units.
+/// [`table::span`] for templates.
 pub(super) fn time(seconds: impl Number) -> String {
-    let seconds = seconds.whole();
-    let at = UNITS.iter().position(|(_, unit)| seconds >= *unit).unwrap_or(UNITS.len() - 1);
-    let (name, unit) = UNITS[at];
-    let rest = UNITS.get(at + 1).map(|(name, smaller)| (seconds % unit / smaller, name));
-    match rest {
-        Some((rest, smaller)) if rest > 0 => format!("{} {name} {rest} {smaller}", seconds / unit),
-        _ => format!("{} {name}", seconds / unit),
-    }
+    table::span(seconds.whole())
 }
 
-/// A time that may be shorter than a second.
+/// [`finished::duration`] for templates.
 pub(super) fn millis(millis: impl Number) -> String {
-    match millis.whole() {
-        millis @ 0..1000 => format!("{millis} ms"),
-        millis @ 1000..60_000 => format!("{} s", tenths(millis, 1000)),
-        millis => time(millis / 1000),
-    }
+    finished::duration(millis.whole())
 }
 
 /// A Unix time in UTC. The script adds the browser's local time to a `title` in this form.
@@ -155,9 +142,6 @@ mod tests {
     fn numbers_are_readable() {
         assert_eq!([0_u64, 999, 1000, 1_234_567].map(count), ["0", "999", "1,000", "1,234,567"]);
         assert_eq!([many(1_u64, "job"), many(1200_u64, "job")], ["1 job", "1,200 jobs"]);
-        let times = [0_u64, 59, 60, 3661, 90_000, 86_400 * 10];
-        assert_eq!(times.map(time), ["0 s", "59 s", "1 min", "1 h 1 min", "1 d 1 h", "10 d"]);
-        assert_eq!([0_u64, 1550, 61_000].map(millis), ["0 ms", "1.5 s", "1 min 1 s"]);
         assert_eq!([86_461, u64::MAX].map(date), ["1970-01-02 00:01:01 UTC", ""]);
         let sizes = [0_u64, 1023, 1024, 1536, 5 << 20, u64::MAX];
         assert_eq!(

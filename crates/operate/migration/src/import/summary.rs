@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::ImportError;
 use crate::transfer::{self, Counts};
-use beanpole_admin::table::aligned;
+use beanpole_admin::table::{aligned, span};
 
 /// So many damaged places are printed. `--skip-damaged` keeps all of them.
 const PLACES_MAX: usize = 20;
@@ -124,7 +124,7 @@ impl Summary {
             let age = now.saturating_sub(tally.oldest.unwrap_or(now)) / 1_000_000_000;
             let [ready, delayed, buried] =
                 [tally.ready, tally.delayed, tally.buried].map(|count| count.to_string());
-            [name.to_string(), ready, delayed, buried, age_text(age)]
+            [name.to_string(), ready, delayed, buried, span(age).replace(' ', "")]
         };
         let rows: Vec<_> = std::iter::once(headings).chain(self.tubes.iter().map(row)).collect();
         let mut text = format!(
@@ -154,16 +154,5 @@ fn add_places(text: &mut String, what: &str, spans: &[Span]) {
     }
     if let Some(more) = spans.len().checked_sub(PLACES_MAX).filter(|more| *more > 0) {
         let _ = writeln!(text, "{what}: {more} more places");
-    }
-}
-
-/// The two greatest units, such as `3d 4h`.
-fn age_text(seconds: u64) -> String {
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds}s"),
-        (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
-        (0, _, _) => format!("{hours}h {}m", minutes % 60),
-        _ => format!("{days}d {}h", hours % 24),
     }
 }

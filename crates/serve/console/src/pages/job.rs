@@ -13,6 +13,7 @@ use crate::trash::is_trash;
 use crate::words;
 use beanpole_admin::JobArguments;
 use beanpole_protocol::admin::{JobDetails, JobState};
+use beanpole_protocol::format_seconds;
 
 /// How much of a body is shown, bytes.
 const SHOWN_BYTES_MAX: u64 = 256 << 10;
@@ -82,8 +83,8 @@ impl Page {
         let count = |number: u32| words::count(number);
         vec![
             ("Priority", count(job.priority)),
-            ("TTR", words::time(job.ttr)),
-            ("Delay", words::time(job.delay)),
+            ("TTR", format_seconds(job.ttr)),
+            ("Delay", format_seconds(job.delay)),
             ("Reserves", count(job.reserves)),
             ("Timeouts", count(job.timeouts)),
             ("Releases", count(job.releases)),

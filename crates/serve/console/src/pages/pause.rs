@@ -60,7 +60,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let what = match seconds {
         0 => format!("resume {tubes}"),
-        _ => format!("pause {tubes} for {}", words::time(seconds)),
+        _ => format!("pause {tubes} for {}", format_seconds(seconds)),
     };
     let back = back(&tubes);
     visit.console.member.pause(PauseRequest { tubes, seconds }).await?;
