@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use chrono::NaiveDateTime;
+use jiff::Timestamp;
 
 use super::backup_tests::expect_all;
 use super::load::{Acknowledged, Producer, wall_time};
@@ -44,8 +44,7 @@ fn a_recovered_cluster_has_everything_up_to_the_moment_that_it_names() {
 
     let said = recover(&cluster.data(0), &recovered);
     let moment = between(&said, "acknowledged before ", " UTC");
-    let moment = NaiveDateTime::parse_from_str(moment, "%F %T");
-    let moment = moment.expect("it is a time").and_utc().timestamp();
+    let moment = format!("{moment}Z").parse::<Timestamp>().expect("it is a time").as_second();
     let moment = Duration::from_secs(moment.try_into().expect("it is later than 1970"));
 
     let mut server = server(Target::Beanpole, &recovered, &[]);
