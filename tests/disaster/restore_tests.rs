@@ -124,7 +124,7 @@ fn a_backup_reveals_no_key_and_a_wrong_key_changes_nothing() {
     for name in ["ca.key", "secret"] {
         let text = fs::read_to_string(member.data().join("credentials").join(name)).unwrap();
         let line = text.lines().find(|it| !it.starts_with('-')).unwrap();
-        let digits: String = line.bytes().map(|it| format!("{it:02x}")).collect();
+        let digits = beanpole_system::text::hex(line.as_bytes());
         assert!(!note.contains(line) && !note.contains(&digits), "{name}");
     }
     let refusal = |host: &Machine, key: &str| {

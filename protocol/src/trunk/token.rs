@@ -24,20 +24,16 @@ impl Token {
 
     /// Reads 32 lower-case hexadecimal digits.
     pub(super) fn from_hex(text: &[u8]) -> Option<Self> {
-        let mut bytes = [0; 16];
-        if text.len() != 2 * bytes.len() {
-            return None;
-        }
-        for (byte, digits) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-            *byte = hex_digit(digits[0])? << 4 | hex_digit(digits[1])?;
-        }
-        Some(Self(bytes))
+        let number = u128::from_str_radix(str::from_utf8(text).ok()?, 16).ok()?;
+        Some(Self(number.to_be_bytes())).filter(|token| token.hex().as_bytes() == text)
     }
 
     pub(super) fn push_hex(&self, output: &mut BytesMut) {
-        for byte in self.0 {
-            output.extend_from_slice(&[digit_of(byte >> 4), digit_of(byte & 15)]);
-        }
+        output.extend_from_slice(self.hex().as_bytes());
+    }
+
+    fn hex(&self) -> String {
+        format!("{:032x}", u128::from_be_bytes(self.0))
     }
 }
 
@@ -45,16 +41,4 @@ impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(..)")
     }
-}
-
-fn hex_digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    }
-}
-
-fn digit_of(nibble: u8) -> u8 {
-    b"0123456789abcdef"[usize::from(nibble)]
 }

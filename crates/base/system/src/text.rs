@@ -1,6 +1,6 @@
 //! Reads text as editors save it, and writes bytes as text.
 
-use data_encoding::HEXLOWER;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use encoding_rs::UTF_8;
 
 /// A file is no text.
@@ -15,6 +15,11 @@ pub enum NotText {
 /// Two lowercase hexadecimal digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
+}
+
+/// The reverse of [`hex`], which also accepts uppercase digits.
+pub fn unhex(digits: impl AsRef<[u8]>) -> Option<Vec<u8>> {
+    HEXLOWER_PERMISSIVE.decode(digits.as_ref()).ok()
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte-order mark.

@@ -9,12 +9,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use beanpole_system::disk::read_small_file;
-use beanpole_system::text::hex;
+use beanpole_system::text::{hex, unhex};
 use sha2::{Digest, Sha256};
 
 use super::lineage;
 use super::pem::FileError;
-use super::sealing::{SealingKey, unhex};
+use super::sealing::SealingKey;
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
-use beanpole_system::text::hex;
+use beanpole_system::text::{hex, unhex};
 
 const KEY_BYTES: usize = 32;
 
@@ -39,10 +39,4 @@ impl SealingKey {
     fn cipher(&self) -> RandomizedNonceKey {
         RandomizedNonceKey::new(&AES_256_GCM, &self.0).expect("the key has 256 bits")
     }
-}
-
-pub(crate) fn unhex(digits: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8);
-    digits.as_bytes().chunks(2).map(byte).collect()
 }

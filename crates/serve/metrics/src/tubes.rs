@@ -9,6 +9,7 @@ use tokio::task::yield_now;
 
 use super::family::Family;
 use super::tube_copy::{Times, TubeCopy, TubeFigures};
+use beanpole_system::text::unhex;
 
 /// The most tubes or groups in an answer.
 const SHOWN_MAX: usize = 1000;
@@ -308,8 +309,7 @@ fn percent_decoded(value: &str) -> Option<String> {
             continue;
         }
         let (digits, behind) = rest.split_at_checked(2)?;
-        let digits = str::from_utf8(digits).ok().filter(|it| !it.starts_with('+'))?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(unhex(digits)?);
         rest = behind;
     }
     String::from_utf8(bytes).ok()

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
 use std::path::Path;
 
+use beanpole_system::text::{hex, unhex};
+
 /// How many bytes stand on a line.
 const LINE_BYTES: usize = 32;
 
@@ -100,9 +102,7 @@ fn push_line(line: &str, bytes: &mut Vec<u8>) {
         return bytes.resize(bytes.len() + count, 0);
     }
     let digits: String = line.split(' ').collect();
-    for at in (0..digits.len()).step_by(2) {
-        bytes.push(u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal digits"));
-    }
+    bytes.extend(unhex(digits).expect("hexadecimal digits"));
 }
 
 /// Bytes as they stand in a golden file.
@@ -139,8 +139,7 @@ fn push_zeros(text: &mut String, count: usize) {
 }
 
 fn push_hex(text: &mut String, line: &[u8]) {
-    let word = |word: &[u8]| word.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let words: Vec<String> = line.chunks(4).map(word).collect();
+    let words: Vec<String> = line.chunks(4).map(hex).collect();
     writeln!(text, "    {}", words.join(" ")).expect("a string takes everything");
 }
 

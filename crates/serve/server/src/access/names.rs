@@ -17,7 +17,7 @@ use beanpole_protocol::{Credentials, TubeName};
 use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::shell;
-use beanpole_system::text::{decode, hex};
+use beanpole_system::text::{decode, hex, unhex};
 use beanpole_tls::{Holder, Stream};
 
 /// The largest file, bytes.
@@ -393,15 +393,7 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
 }
 
 pub(crate) fn hash_of(word: &str) -> Option<[u8; 32]> {
-    let digits = word.strip_prefix(HASH)?;
-    let mut hash = [0; 32];
-    if digits.len() != 2 * hash.len() || !digits.is_ascii() {
-        return None;
-    }
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(hash)
+    unhex(word.strip_prefix(HASH)?)?.try_into().ok()
 }
 
 #[cfg(test)]
