@@ -224,7 +224,6 @@ pub enum Request {
 /// A request that a member answers without asking others.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ShareRequest {
     /// Like [`Request::Finished`].
     Finished {

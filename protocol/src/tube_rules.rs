@@ -136,7 +136,6 @@ tube_rules! {
 
 /// What a pool divides among its tubes, in proportion to their weights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Share {
     /// The tubes take turns, however long their jobs run.
     Deliveries,

@@ -191,7 +191,6 @@ pub enum AccessReply {
 /// What a change of permissions does. Each list has only its first few items.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PermissionsReport {
     /// The new permissions.
     pub allow: String,

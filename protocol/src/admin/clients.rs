@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// Some clients, in order of their names and addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct ClientsPage {
     /// The clients.
     pub clients: Vec<ClientStatus>,
@@ -18,7 +17,6 @@ pub struct ClientsPage {
 
 /// The use of one token from one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct ClientStatus {
     /// The name of the token.
     pub name: String,

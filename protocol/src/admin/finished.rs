@@ -10,7 +10,6 @@ use super::tubes::JobState;
 /// Selects records. All conditions must hold, and an empty text matches every record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FinishedRequest {
     /// The id of the job.
     pub id: Option<u64>,
@@ -37,7 +36,6 @@ pub struct FinishedRequest {
 /// Which records come first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum FinishedSort {
     /// The latest deletion.
     #[default]
@@ -50,7 +48,6 @@ pub enum FinishedSort {
 
 /// Some records, and what is known about those that are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct FinishedPage {
     /// The records.
     pub jobs: Vec<FinishedJob>,
@@ -74,7 +71,6 @@ pub struct FinishedPage {
 
 /// The record of a deleted job. It does not say whether the job succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct FinishedJob {
     /// Its id.
     pub id: u64,
@@ -115,7 +111,6 @@ pub struct FinishedJob {
 
 /// A point in time by two clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Moment {
     /// The cluster's logical time, nanoseconds. All members agree on it, but it stops while there is no leader.
     pub logical: u64,
@@ -125,7 +120,6 @@ pub struct Moment {
 
 /// The time between two moments, including both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Period {
     /// Its start. `None` means all earlier time.
     pub from: Option<Moment>,
@@ -138,13 +132,5 @@ impl Moment {
     #[must_use]
     pub fn new(logical: u64, epoch_ms: i64) -> Self {
         Self { logical, unix: (logical / 1_000_000).saturating_add_signed(epoch_ms) / 1000 }
-    }
-}
-
-impl Period {
-    /// The period between these moments.
-    #[must_use]
-    pub fn new(from: Option<Moment>, until: Moment) -> Self {
-        Self { from, until }
     }
 }

@@ -44,7 +44,6 @@ pub struct Findings {
 
 /// Some agents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Agents {
     /// How many there are.
     pub count: usize,

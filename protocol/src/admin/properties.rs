@@ -2,7 +2,6 @@
 
 /// How a request is authorized, logged and carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Properties {
     /// What a remote caller needs.
     pub permission: Permission,
@@ -26,7 +25,6 @@ pub struct Properties {
 
 /// What a remote caller needs for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Permission {
     /// A join token.
     Invitation,
@@ -50,7 +48,6 @@ pub enum Permission {
 
 /// Which acknowledged changes an answer has to include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Barrier {
     /// Those of jobs and rules.
     Jobs,

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// A time up to this moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant is the time of that name")]
 pub enum Span {
     #[default]
@@ -33,7 +32,6 @@ impl Span {
 
 /// What has happened in one span. Times are Unix times in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Series {
     /// The oldest first. There are none for times without a quorum.
     pub points: Vec<Point>,
@@ -50,7 +48,6 @@ pub struct Series {
 
 /// The figures of a part of a span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Point {
     /// The time of its last sample.
     pub at_ms: u64,
@@ -66,7 +63,6 @@ pub struct Point {
 
 /// A member has started, or has become the leader in place of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Mark {
     /// When it happened.
     pub at_ms: u64,
@@ -74,12 +70,4 @@ pub struct Mark {
     pub member: u64,
     /// The Raft term in which it became the leader; `None` for a start.
     pub term: Option<u64>,
-}
-
-impl Mark {
-    /// A mark with these fields.
-    #[must_use]
-    pub fn new(at_ms: u64, member: u64, term: Option<u64>) -> Self {
-        Self { at_ms, member, term }
-    }
 }

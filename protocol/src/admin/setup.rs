@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// How members are added to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Setup {
     /// By `cluster create` and `join`.
     Created,
@@ -25,7 +24,6 @@ pub type SetupNotes = BTreeMap<String, (u64, String)>;
 /// A request about the setup.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SetupRequest {
     /// Raise the level now. Afterwards, no member can be downgraded.
     FinishUpgrade,
@@ -50,7 +48,6 @@ pub enum SetupRequest {
 /// The answer to a [`SetupRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SetupReply {
     /// The answer to [`SetupRequest::DowngradeWindow`].
     DowngradeWindow {
@@ -68,7 +65,6 @@ pub enum SetupReply {
 
 /// Lets a host without credentials see that a restore or recovery would supersede a running cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Standing {
     /// The id of the cluster.
     pub cluster: String,

@@ -19,7 +19,6 @@ pub const STAGING_RANGES_MAX: usize = 1024;
 /// A request about transfers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum StagingRequest {
     /// List the transfers that have staged jobs.
     List,
@@ -56,7 +55,6 @@ pub enum StagingRequest {
 /// A change of a transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum StagingChange {
     /// Create the transfer, or take it over and fence the command that had it.
     Open {
@@ -91,7 +89,6 @@ pub enum StagingChange {
 
 /// A job in a transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct StagingJob {
     /// Identifies it at the source.
     pub id: u64,
@@ -118,7 +115,6 @@ pub struct StagingJob {
 /// The answer to a [`StagingRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum StagingReply {
     /// The level of the cluster is too low for transfers.
     Unavailable,
@@ -158,7 +154,6 @@ pub enum StagingReply {
 /// Why a job is not staged. Checkpoints encode the variants by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant has its message")]
 pub enum StagingRefusal {
     #[error("it exceeds the job size limit of the target. Raise -z there")]
@@ -175,7 +170,6 @@ pub enum StagingRefusal {
 
 /// A transfer that has staged jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct TransferStatus {
     /// Its name, which begins with `move-` or `import-`.
     pub name: String,

@@ -202,11 +202,11 @@ fn replies_are_those_that_releases_send() {
         },
         "setup": Reply::Setup(_) => Reply::Setup(SetupReply::Standing(Standing::default())),
         "finished": Reply::Finished(_) => {
-            let (jobs, gaps) = (vec![FinishedJob::default()], vec![Period::new(None, Moment::new(7, 9000))]);
+            let (jobs, gaps) = (vec![FinishedJob::default()], vec![Period { from: None, until: Moment::new(7, 9000) }]);
             Reply::Finished(FinishedPage { jobs, gaps, ..FinishedPage::default() })
         },
         "series": Reply::Series(_) => {
-            Reply::Series(Series { points: vec![Point::default()], marks: vec![Mark::new(7, 2, Some(3))], ..Series::default() })
+            Reply::Series(Series { points: vec![Point::default()], marks: vec![Mark { at_ms: 7, member: 2, term: Some(3) }], ..Series::default() })
         },
         "clients": Reply::Clients(_) => Reply::Clients(ClientsPage { clients: vec![ClientStatus::default()], ..ClientsPage::default() }),
         "confirmation": Reply::Confirmation { .. } => Reply::Confirmation { is_current: true },

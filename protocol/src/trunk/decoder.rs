@@ -36,7 +36,6 @@ pub struct MemberFrameDecoder {
 
 /// What a member sends, in the order of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Incoming {
     /// A frame that every release knows.
     Frame(MemberFrame),

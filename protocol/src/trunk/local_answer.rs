@@ -14,7 +14,6 @@ const READS: [CommandName; 3] =
 
 /// A command that the client has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LocalAnswer {
     /// `predicted <reply>`, then a `use`, `watch` or `ignore`. The member either guarantees that reply, or drops this
     /// command and all later ones.

@@ -10,7 +10,6 @@ const NOTE_BYTES_MAX: usize = 96;
 
 /// A fact about a trunk or one of its channels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Note {
     /// `note version <text>`: the client's release. The channel does not matter.
     Version(String),

@@ -12,7 +12,6 @@ const BYTES_MAX: usize = 1 << 10;
 
 /// The statistics of a job that a session has just reserved. Only their times change while the session holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReservedStats {
     /// The channel of the session.
     pub channel: ChannelNumber,

@@ -12,7 +12,6 @@ pub const UNRECEIVED_JOBS_MAX: usize = 8;
 /// `unreceived <may_be_read> [<id> ..]`: no worker got these jobs, nor any job that a command after the frame's
 /// `<answered>` has reserved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UnreceivedReport {
     /// At most [`UNRECEIVED_JOBS_MAX`] job ids.
     pub jobs: Vec<u64>,

@@ -16,7 +16,6 @@ const MEMBERS_MAX: usize = 32;
 
 /// A cluster as one member sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClusterView {
     /// The id of the cluster.
     pub cluster: u128,
@@ -28,7 +27,6 @@ pub struct ClusterView {
 
 /// One member in a [`ClusterView`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemberView {
     /// Its id.
     pub id: u64,
@@ -78,12 +76,6 @@ impl ClusterView {
 }
 
 impl MemberView {
-    /// A member with these fields.
-    #[must_use]
-    pub fn new(id: u64, is_up: bool, ip: Option<IpAddr>) -> Self {
-        Self { id, is_up, ip }
-    }
-
     fn decode(line: &str) -> Option<Self> {
         let mut words = line.split(' ');
         let (id, is_up) = (words.next()?.parse().ok()?, words.next()? == "up");
@@ -106,8 +98,8 @@ mod tests {
     #[test]
     fn a_view_is_read_as_it_was_written_and_hides_no_frame() {
         let members = vec![
-            MemberView::new(1, true, None),
-            MemberView::new(2, false, "2001:db8::17".parse().ok()),
+            MemberView { id: 1, is_up: true, ip: None },
+            MemberView { id: 2, is_up: false, ip: "2001:db8::17".parse().ok() },
         ];
         let view = ClusterView { cluster: 0xabc, trunks: 150, members };
         let mut bytes = BytesMut::new();
@@ -121,7 +113,8 @@ mod tests {
 
     #[test]
     fn the_largest_view_fits() {
-        let member = MemberView::new(u64::MAX, false, Some([0xffff_u16 - 1; 8].into()));
+        let member =
+            MemberView { id: u64::MAX, is_up: false, ip: Some([0xffff_u16 - 1; 8].into()) };
         let mut bytes = BytesMut::new();
         ClusterView { cluster: u128::MAX, trunks: u32::MAX, members: vec![member; 100] }
             .encode(&mut bytes);

@@ -136,12 +136,18 @@ impl<'a> Command<'a> {
     }
 
     async fn stage(&mut self, tube: &str, number: u64) -> Result<()> {
-        let (mut job, state) = (StagingJob::default(), STATES[number as usize % STATES.len()]);
-        (job.id, job.tube, job.priority) = (number, tube.to_owned(), number.try_into()?);
-        // The delays are far enough apart that their rounding cannot change the order.
-        job.delay = if state == "delayed" { DELAY_SECONDS + job.priority } else { 0 };
-        job.is_buried = state == "buried";
-        (job.bytes, job.body) = (2 * PIECE_BYTES as u64, piece(number));
+        let (state, priority) = (STATES[number as usize % STATES.len()], u32::try_from(number)?);
+        let job = StagingJob {
+            id: number,
+            tube: tube.to_owned(),
+            priority,
+            // The delays are far enough apart that their rounding cannot change the order.
+            delay: if state == "delayed" { DELAY_SECONDS + priority } else { 0 },
+            is_buried: state == "buried",
+            bytes: 2 * PIECE_BYTES as u64,
+            body: piece(number),
+            ..StagingJob::default()
+        };
         self.step(StagingChange::Stage(vec![job])).await?;
         self.step(StagingChange::Append(piece(number))).await
     }

@@ -63,13 +63,18 @@ impl Finished {
         }
         let now = SystemClock::new(None).wall_nanos() / 1_000_000_000;
         let ago = |seconds: u32| now.saturating_sub(seconds.into());
-        let mut request = FinishedRequest::default();
-        (request.tubes, request.sort) = (pattern(self.tubes.as_ref()), self.sort);
-        (request.class, request.worker) =
-            (self.class.clone().unwrap_or_default(), self.worker.clone().unwrap_or_default());
-        (request.since, request.until) = (self.newer_than.map(ago), self.older_than.map(ago));
-        request.attempts_min = self.min_attempts.unwrap_or(0);
-        (request.after, request.limit) = (self.after.clone(), Some(self.limit));
+        let mut request = FinishedRequest {
+            id: None,
+            tubes: pattern(self.tubes.as_ref()),
+            class: self.class.clone().unwrap_or_default(),
+            worker: self.worker.clone().unwrap_or_default(),
+            since: self.newer_than.map(ago),
+            until: self.older_than.map(ago),
+            attempts_min: self.min_attempts.unwrap_or(0),
+            sort: self.sort,
+            after: self.after.clone(),
+            limit: Some(self.limit),
+        };
         let mut all = member.client.finished(request.clone()).await?;
         while all.next.is_some() && all.jobs.len() < self.limit.get() {
             (request.after, request.limit) =
@@ -148,13 +153,11 @@ mod tests {
     #[test]
     fn a_list_keeps_the_gaps_of_all_its_pages() {
         let (mut all, gap) =
-            (FinishedPage::default(), |until| Period::new(None, Moment::new(until, 0)));
+            (FinishedPage::default(), |until| Period { from: None, until: Moment::new(until, 0) });
         for (gaps, unanswered) in
             [(vec![gap(3)], vec![]), (vec![gap(9)], vec![2]), (vec![], vec![])]
         {
-            let mut page = FinishedPage::default();
-            (page.gaps, page.unanswered) = (gaps, unanswered);
-            append(&mut all, page);
+            append(&mut all, FinishedPage { gaps, unanswered, ..FinishedPage::default() });
         }
         assert_eq!((all.gaps, all.unanswered), (vec![gap(9)], vec![2]));
     }

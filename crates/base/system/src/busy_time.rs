@@ -4,7 +4,6 @@ use std::time::Duration;
 
 /// A leaky bucket: the time of the work fills it, and the time in between drains it.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct BusyTime {
     used: Duration,
     last_ended: Duration,

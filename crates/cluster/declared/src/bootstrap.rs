@@ -33,7 +33,6 @@ const FOUNDER: u64 = 1;
 
 /// Where a new member's keys come from.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Origin {
     /// It creates them.
     Formation,

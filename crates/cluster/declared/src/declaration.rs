@@ -21,7 +21,6 @@ const SECRET_BYTES_MIN: usize = 32;
 
 /// The state that a cluster should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The member addresses, HOST:PORT, in the operator's order.
     pub peers: Vec<String>,
@@ -43,7 +42,6 @@ pub struct Declaration {
 
 /// An agent or an operator. Any number of hosts can be the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct DeclaredClient {
     /// The name of its token.
     pub name: String,

@@ -8,7 +8,6 @@ use crate::report::{MemberReport, Survey, members};
 
 /// Why a member has to give up its data directory as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Fate {
     /// Its cluster has removed it, and so has all its jobs.
     Removed,

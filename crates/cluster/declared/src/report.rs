@@ -29,7 +29,6 @@ pub(crate) enum Answer {
 
 /// What a declared client needs to reach the cluster over TLS.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Introduction {
     /// The name of its token.
     pub name: String,

@@ -346,9 +346,7 @@ impl<T: Transport> Client<T> {
     }
 
     async fn records(&self, id: u64) -> Option<FinishedPage> {
-        let mut request = FinishedRequest::default();
-        request.id = Some(id);
-        self.finished(request).await.ok()
+        self.finished(FinishedRequest { id: Some(id), ..FinishedRequest::default() }).await.ok()
     }
 
     /// A job with its body, or with about the first `bytes_max` of it.

@@ -97,9 +97,11 @@ impl File {
             DeclaredAccess::read_secret(&path.with_file_name("").join(file))
                 .map_err(|it| it.to_string())
         };
-        let mut declaration = Declaration::new(peers(&self.peers)?, secret(&self.secret_file)?);
-        declaration.may_form = self.form.unwrap_or(true);
-        declaration.recover = self.recover.as_ref().map(|it| it.trim().to_owned());
+        let mut declaration = Declaration {
+            may_form: self.form.unwrap_or(true),
+            recover: self.recover.as_ref().map(|it| it.trim().to_owned()),
+            ..Declaration::new(peers(&self.peers)?, secret(&self.secret_file)?)
+        };
         if self.agents.len() + self.operators.len() > CLIENTS_MAX {
             return Err(format!("too many agents and operators: the maximum is {CLIENTS_MAX}"));
         }

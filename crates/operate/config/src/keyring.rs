@@ -41,9 +41,10 @@ impl MemberKeyring {
         let ca = issuing.enrolment.issuer.certificate();
         // The rotation would drop further CAs in the file.
         let Some(files) = files().filter(|_| certificates(ca).eq([ca])) else { return Ok(None) };
-        let mut state = KeyringState::new(Arc::clone(&issuing.enrolment));
-        state.pending = files.pending()?;
-        state.failure = state.pending.as_ref().map(|_| "it is starting".to_owned());
+        let pending = files.pending()?;
+        let failure = pending.as_ref().map(|_| "it is starting".to_owned());
+        let state =
+            KeyringState { pending, failure, ..KeyringState::new(Arc::clone(&issuing.enrolment)) };
         Ok(Some(Self {
             files,
             issuing: Arc::clone(issuing),

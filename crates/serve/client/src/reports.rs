@@ -91,7 +91,8 @@ mod tests {
         ] {
             let mut reports = Reports::default();
             let step = |(state, round): (char, u64)| {
-                let missing = (state != 'c').then(|| MemberView::new(2, state == 'u', None));
+                let missing =
+                    (state != 'c').then(|| MemberView { id: 2, is_up: state == 'u', ip: None });
                 let ids = reports.unreached(missing.as_slice(), 1, Duration::from_secs(10 * round));
                 if ids == [2] { 'R' } else { '.' }
             };
@@ -101,7 +102,10 @@ mod tests {
 
     #[test]
     fn a_member_whose_address_the_proxy_was_not_given_is_not_reported() {
-        let missing = [MemberView::new(2, false, None), MemberView::new(3, true, None)];
+        let missing = [
+            MemberView { id: 2, is_up: false, ip: None },
+            MemberView { id: 3, is_up: true, ip: None },
+        ];
         for (failing_addresses, expected) in [(0, None), (1, None), (2, Some(3))] {
             let mut reports = Reports::default();
             reports.unreached(&missing, failing_addresses, Duration::ZERO);

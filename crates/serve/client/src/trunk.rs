@@ -278,7 +278,6 @@ impl Trunk {
                     let Some(session) = self.session(stats.channel) else { continue };
                     session.keep_stats(stats);
                 }
-                _ => {}
             }
         }
         self.take_view(members, decoder.take_view());

@@ -164,7 +164,7 @@ fn time_axis(samples: &[Sample], span: Span) -> (f64, &'static str) {
             ZOOMS.into_iter().find(|(part, _)| oldest <= *part).unwrap_or((1.0, "1 hour ago"))
         }
         Span::Day => (1.0, "1 day ago"),
-        _ => (1.0, "1 week ago"),
+        Span::Week => (1.0, "1 week ago"),
     }
 }
 

@@ -45,10 +45,13 @@ impl TubeHistories {
     /// Adds a sample, if the tube is tracked or there is room for it.
     pub(super) fn add(&mut self, tube: &TubeStatus, now: Duration) {
         if self.has_room() || self.0.contains_key(&tube.name) {
-            let mut point = Point::default();
-            (point.at_ms, point.puts, point.deletes) =
-                (now.as_millis() as u64, tube.created, tube.deleted);
-            (point.ready, point.wait) = (tube.ready, tube.wait);
+            let point = Point {
+                at_ms: now.as_millis() as u64,
+                puts: tube.created,
+                deletes: tube.deleted,
+                ready: tube.ready,
+                wait: tube.wait,
+            };
             self.0.entry(tube.name.clone()).or_default().history.add(point);
         }
     }

@@ -51,12 +51,14 @@ impl History {
 
     /// What is known of the span that ends at `now_ms`.
     pub fn series(&self, span: Span, now_ms: u64) -> Series {
-        let (start, mut series) = (now_ms.saturating_sub(span.millis()), Series::default());
+        let start = now_ms.saturating_sub(span.millis());
         let points = self.points[span as usize].range(start / (span.millis() / PARTS)..);
-        series.points = points.map(|(_, point)| *point).collect();
-        series.marks = self.marks.iter().filter(|mark| mark.at_ms >= start).copied().collect();
-        series.now_ms = now_ms;
-        series
+        Series {
+            points: points.map(|(_, point)| *point).collect(),
+            marks: self.marks.iter().filter(|mark| mark.at_ms >= start).copied().collect(),
+            now_ms,
+            ..Series::default()
+        }
     }
 }
 
@@ -67,10 +69,13 @@ mod tests {
     fn history(seconds: impl Iterator<Item = u64>, peak_at: u64) -> History {
         let mut history = History::default();
         for second in seconds {
-            let mut point = Point::default();
-            (point.at_ms, point.puts, point.ready) =
-                (second * 1000, second * 3, if second == peak_at { 9 } else { 2 });
-            history.add(point);
+            let ready = if second == peak_at { 9 } else { 2 };
+            history.add(Point {
+                at_ms: second * 1000,
+                puts: second * 3,
+                ready,
+                ..Point::default()
+            });
         }
         history
     }
@@ -105,9 +110,9 @@ mod tests {
     #[test]
     fn marks_are_bounded_and_a_term_has_one() {
         let mut history = History::default();
-        (0..1000).for_each(|at| history.mark(Mark::new(at, 1, Some(7))));
+        (0..1000).for_each(|at| history.mark(Mark { at_ms: at, member: 1, term: Some(7) }));
         assert_eq!(history.marks.len(), 1);
-        (0..1000).for_each(|at| history.mark(Mark::new(at, 1, None)));
+        (0..1000).for_each(|at| history.mark(Mark { at_ms: at, member: 1, term: None }));
         assert_eq!(history.marks.len(), MARKS_MAX);
     }
 }

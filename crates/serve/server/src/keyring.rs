@@ -21,7 +21,6 @@ pub trait Keyring: fmt::Debug + Send + Sync {
 
 /// The keys of a member at one moment.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KeyringState {
     /// The keys that stay valid until a rotation has finished.
     pub installed: Arc<Enrolment>,

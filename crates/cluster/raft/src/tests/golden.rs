@@ -233,9 +233,18 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
 
 fn steps_of_a_transfer() -> Payload {
     use beanpole_protocol::admin::{JobBody, StagingChange, StagingJob, StagingRequest};
-    let mut job = StagingJob::default();
-    (job.id, job.tube, job.priority, job.ttr, job.delay) = (300, "mail".into(), 1, 2, 3);
-    (job.age, job.hash, job.bytes, job.body) = (4, 5, 6, JobBody(b"abc".into()));
+    let job = StagingJob {
+        id: 300,
+        tube: "mail".into(),
+        priority: 1,
+        ttr: 2,
+        delay: 3,
+        is_buried: false,
+        age: 4,
+        hash: 5,
+        bytes: 6,
+        body: JobBody(b"abc".into()),
+    };
     let changes = [
         StagingChange::Open { source: "old:11300".into(), host: "old".into(), sample: vec![11] },
         StagingChange::Stage(vec![job]),
@@ -275,13 +284,18 @@ fn conditional_delete(operator: Option<&str>) -> Payload {
 
 fn issued_credentials() -> Payload {
     let issuers = vec!["bob".to_owned()];
-    let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
-    (token.issuers, token.group) = (issuers.clone(), Some("web".to_owned()));
-    (token.idle_seconds, token.used_at) = (Some(60), 77);
-    (invitation.issuers, invitation.client) = (issuers, Some("web".to_owned()));
-    (invitation.expires_at, invitation.uses) = (1_800_000_000, 2);
-    (invitation.claims, invitation.is_renewable) = (vec![[9; 32]], true);
-    invitation.idle_seconds = Some(60);
+    let (web, idle_seconds) = (Some("web".to_owned()), Some(60));
+    let token =
+        TokenRecord { issuers: issuers.clone(), group: web.clone(), idle_seconds, used_at: 77 };
+    let invitation = InvitationRecord {
+        issuers,
+        client: web,
+        expires_at: 1_800_000_000,
+        uses: 2,
+        claims: vec![[9; 32]],
+        is_renewable: true,
+        idle_seconds,
+    };
     let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
     let kinds = [
         ("a", CredentialKind::IssuedToken(token)),

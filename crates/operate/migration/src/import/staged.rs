@@ -181,13 +181,17 @@ impl Importer<'_> {
     }
 
     fn described(&self, number: u64, job: &Job) -> StagingJob {
-        let mut staged = StagingJob::default();
-        (staged.id, staged.tube) = (number, job.tube.to_string());
-        (staged.priority, staged.ttr) = (job.facts.priority, job.facts.ttr);
-        (staged.delay, staged.is_buried) =
-            (delay_of(job, self.clock), job.facts.state == State::Buried);
-        (staged.bytes, staged.body) = (job.body_bytes, JobBody(job.body.to_vec()));
-        staged
+        StagingJob {
+            id: number,
+            tube: job.tube.to_string(),
+            priority: job.facts.priority,
+            ttr: job.facts.ttr,
+            delay: delay_of(job, self.clock),
+            is_buried: job.facts.state == State::Buried,
+            bytes: job.body_bytes,
+            body: JobBody(job.body.to_vec()),
+            ..StagingJob::default()
+        }
     }
 }
 

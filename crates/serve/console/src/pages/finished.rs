@@ -37,21 +37,24 @@ struct Record {
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
-    let (fields, mut request) = (&visit.fields, FinishedRequest::default());
+    let fields = &visit.fields;
     if let Some(id) = fields.number::<u64>("id")? {
         return Ok(see_other(&format!("/job?id={id}")));
     }
     let ago = |seconds: u32| {
         (visit.console.clock.wall_nanos() / 1_000_000_000).saturating_sub(seconds.into())
     };
-    request.tubes = fields.pattern("tubes")?;
-    (request.class, request.worker) =
-        (fields.text("class").to_owned(), fields.text("worker").to_owned());
-    request.since = fields.seconds("newer", "Newer than")?.map(ago);
-    request.until = fields.seconds("older", "Older than")?.map(ago);
-    request.attempts_min = fields.number("attempts")?.unwrap_or(0);
-    request.sort = fields.choice("sort", &SORTS.map(|(name, _, sort)| (name, sort)))?;
-    request.after = fields.filled("after");
+    let request = FinishedRequest {
+        tubes: fields.pattern("tubes")?,
+        class: fields.text("class").to_owned(),
+        worker: fields.text("worker").to_owned(),
+        since: fields.seconds("newer", "Newer than")?.map(ago),
+        until: fields.seconds("older", "Older than")?.map(ago),
+        attempts_min: fields.number("attempts")?.unwrap_or(0),
+        sort: fields.choice("sort", &SORTS.map(|(name, _, sort)| (name, sort)))?,
+        after: fields.filled("after"),
+        ..FinishedRequest::default()
+    };
     let found = visit.console.member.finished(request).await?;
     let kept = ["tubes", "class", "worker", "newer", "older", "attempts", "sort"]
         .map(|name| (name, fields.text(name)));

@@ -20,7 +20,6 @@ const ENCODED_BYTES_MAX: usize = 192;
 
 /// A deleted job. [`FinishedJob`](beanpole_protocol::admin::FinishedJob) describes the fields.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "see `FinishedJob`")]
 pub struct Record<'a> {
     pub id: u64,
@@ -38,7 +37,6 @@ pub struct Record<'a> {
 
 /// The part of a record that is the same for most jobs of a worker.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "see `FinishedJob`")]
 pub struct Ending<'a> {
     pub state: Option<JobState>,

@@ -142,7 +142,7 @@ impl Ring {
         let from = complete.replace(state).map(Position::moment);
         let adjacent =
             gaps.pop_if(|last| from.is_none_or(|from| last.until.logical >= from.logical));
-        gaps.push(Period::new(adjacent.map_or(from, |it| it.from), state.moment()));
+        gaps.push(Period { from: adjacent.map_or(from, |it| it.from), until: state.moment() });
         if gaps.len() > GAPS_MAX {
             let oldest = gaps.remove(0);
             gaps[0].from = oldest.from;
@@ -154,7 +154,7 @@ impl Ring {
         if self.is_recording() {
             self.coverage.gaps.clone()
         } else {
-            vec![Period::new(None, applied)]
+            vec![Period { from: None, until: applied }]
         }
     }
 
@@ -208,6 +208,6 @@ impl Ring {
         let touched =
             gaps.extract_if(.., |gap| gap.from.is_none_or(|from| from.logical <= end.logical));
         let end = touched.map(|gap| gap.until).fold(end, Moment::max);
-        gaps.insert(0, Period::new(None, end));
+        gaps.insert(0, Period { from: None, until: end });
     }
 }

@@ -67,12 +67,15 @@ impl Search {
 
     /// Finds the records of a page. It may read all blocks, so it must not run in a thread that serves clients.
     pub fn run(&self, ring: &Snapshot) -> FinishedPage {
-        let (mut found, mut page) = (Found::default(), FinishedPage::default());
+        let mut found = Found::default();
         self.scan(&ring.open, &mut found);
         ring.sealed.iter().map_while(Weak::upgrade).for_each(|block| self.scan(&block, &mut found));
-        page.jobs = found.jobs.into_values().rev().collect();
-        (page.has_unknown_classes, page.has_hidden_tubes) =
-            (found.has_unknown_classes, self.visible.is_some());
+        let mut page = FinishedPage {
+            jobs: found.jobs.into_values().rev().collect(),
+            has_unknown_classes: found.has_unknown_classes,
+            has_hidden_tubes: self.visible.is_some(),
+            ..FinishedPage::default()
+        };
         self.cut(&mut page, false);
         page
     }
@@ -86,8 +89,10 @@ impl Search {
         self.cut(page, page.next.is_some() || other.next.is_some());
         let pairs =
             page.gaps.iter().flat_map(|own| other.gaps.iter().map(move |other| (own, other)));
-        let common = pairs
-            .map(|(own, other)| Period::new(own.from.max(other.from), own.until.min(other.until)));
+        let common = pairs.map(|(own, other)| Period {
+            from: own.from.max(other.from),
+            until: own.until.min(other.until),
+        });
         page.gaps = common
             .filter(|it| it.from.is_none_or(|from| from.logical < it.until.logical))
             .collect();
@@ -110,7 +115,7 @@ impl Search {
         match self.request.sort {
             FinishedSort::Slowest => (ran_ms, id),
             FinishedSort::Waited => (waited_ms, id),
-            _ => (at, id),
+            FinishedSort::Newest => (at, id),
         }
     }
 
@@ -219,24 +224,25 @@ impl Text<'_> {
 }
 
 fn job(id: u64, at: Moment, row: &Row, texts: &[Text<'_>]) -> Option<FinishedJob> {
-    let (ending, mut job) = (texts.get(row.ending)?.ending()?, FinishedJob::default());
-    job.id = id;
-    job.tube = String::from_utf8_lossy(texts.get(row.tube)?.bytes).into_owned();
-    job.class = unescaped_class(texts.get(row.class)?.bytes);
-    job.was_cold = ending.was_cold;
-    job.deleted_at = at;
-    job.delay = row.delay;
-    job.waited_ms = row.waited_ms;
-    // A job that was no longer reserved has a run time if its worker has deleted it late.
-    job.ran_ms = (ending.state.is_none() || row.ran_ms > 0).then_some(row.ran_ms);
-    job.attempts = row.attempts;
-    job.timeouts = row.timeouts;
-    job.state = ending.state;
-    job.failure = ending.failure;
-    job.to_trash = ending.to_trash;
-    job.by_operator = ending.by_operator;
-    job.by_name = ending.by_name.map(str::to_owned);
-    job.by_address = ending.by_address.map(|address| address.to_string());
-    job.replaced_by = ending.replaced_by;
-    Some(job)
+    let ending = texts.get(row.ending)?.ending()?;
+    Some(FinishedJob {
+        id,
+        tube: String::from_utf8_lossy(texts.get(row.tube)?.bytes).into_owned(),
+        class: unescaped_class(texts.get(row.class)?.bytes),
+        was_cold: ending.was_cold,
+        deleted_at: at,
+        delay: row.delay,
+        waited_ms: row.waited_ms,
+        // A job that was no longer reserved has a run time if its worker has deleted it late.
+        ran_ms: (ending.state.is_none() || row.ran_ms > 0).then_some(row.ran_ms),
+        attempts: row.attempts,
+        timeouts: row.timeouts,
+        state: ending.state,
+        failure: ending.failure,
+        to_trash: ending.to_trash,
+        by_operator: ending.by_operator,
+        by_name: ending.by_name.map(str::to_owned),
+        by_address: ending.by_address.map(|address| address.to_string()),
+        replaced_by: ending.replaced_by,
+    })
 }

@@ -230,8 +230,7 @@ fn conditions_and_orders_agree_with_a_plain_filter() {
             ))
         });
         for (condition, is_wanted) in cases {
-            let mut request = FinishedRequest::default();
-            request.sort = sort;
+            let mut request = FinishedRequest { sort, ..FinishedRequest::default() };
             condition(&mut request);
             assert!(
                 list(&members, request.clone())

@@ -68,19 +68,23 @@ impl Access {
 
     /// What a list of clients shows for a token that has not been seen.
     pub(crate) fn status(&self) -> ClientStatus {
-        let (rights, mut status) = (self.rights.read(), ClientStatus::default());
+        let rights = self.rights.read();
         let kinds = [
             (rights.is_admin() || rights.inspected().is_some(), "operator"),
             (rights.reads_metrics(), "monitor"),
             (rights.takes_backups(), "backup"),
         ];
         let kind = kinds.into_iter().find_map(|(is, kind)| is.then_some(kind)).unwrap_or("client");
-        (status.name, status.kind, status.allow) =
-            (self.name.clone(), kind.to_owned(), rights.to_string().trim().to_owned());
-        if status.allow.len() > LISTED_BYTES_MAX {
-            status.allow.replace_range(LISTED_BYTES_MAX.., "..");
+        let mut allow = rights.to_string().trim().to_owned();
+        if allow.len() > LISTED_BYTES_MAX {
+            allow.replace_range(LISTED_BYTES_MAX.., "..");
         }
-        status
+        ClientStatus {
+            name: self.name.clone(),
+            kind: kind.to_owned(),
+            allow,
+            ..ClientStatus::default()
+        }
     }
 
     /// The name.

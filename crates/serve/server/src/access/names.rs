@@ -62,7 +62,6 @@ pub struct Names {
 
 /// Why a client certificate from a trusted CA is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CertificateRefusal {
     /// The token that it was issued for no longer exists.
     #[error("the token of this client certificate was revoked or has expired")]

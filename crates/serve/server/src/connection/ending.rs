@@ -49,10 +49,12 @@ impl Connection {
     /// The action that ends the session now. Jobs that it reserves until that is applied are unreceived too.
     pub(super) fn end_action(&self, state: &ConnectionState, by_client: bool) -> Action {
         let server = &self.server;
-        let mut unreceived = Unreceived::default();
         let jobs = state.receipts.unreceived(&server.clients.resets);
-        unreceived.jobs = jobs.into_iter().map(JobId).collect();
-        unreceived.may_be_read = state.receipts.may_be_read();
+        let mut unreceived = Unreceived {
+            jobs: jobs.into_iter().map(JobId).collect(),
+            may_be_read: state.receipts.may_be_read(),
+            ..Unreceived::default()
+        };
         if state.pipeline.awaits_job() {
             unreceived.from_reservation = server.try_read_local(|it| Some(it.next_reservation()));
         }

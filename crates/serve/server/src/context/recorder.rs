@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use beanpole_coordination::clock::LogicalClock;
 use beanpole_datadir::SharedState;
-use beanpole_finished::{History, Position, Record, Ring, Search, file};
+use beanpole_finished::{Ending, History, Position, Record, Ring, Search, file};
 use beanpole_protocol::admin::{FinishedPage, JobState};
 use beanpole_queue::{Deletion, Peer};
 use beanpole_raft::Opened;
@@ -87,19 +87,27 @@ impl Recorder {
     }
 
     pub(super) fn add(&self, job: &Deletion<'_>) {
-        let mut record = Record::default();
-        (record.id, record.tube, record.body) =
-            (job.id.0, job.tube.as_str(), job.body.unwrap_or_default());
-        (record.age, record.delay, record.ran) = (job.age, job.delay, job.held.unwrap_or_default());
-        (record.attempts, record.timeouts) = (job.reserves, job.timeouts);
-        let ending = &mut record.ending;
-        (ending.state, ending.failure) =
-            (Some(job.state).filter(|it| *it != JobState::Reserved), job.failure);
-        (ending.was_cold, ending.by_operator) = (job.body.is_none(), job.by_operator);
-        (ending.by_name, ending.by_address) =
-            (job.by.and_then(Peer::name), job.by.and_then(Peer::address));
-        ending.to_trash = job.to_trash;
-        ending.replaced_by = job.replaced_by.map(|id| id.0);
+        let ending = Ending {
+            state: Some(job.state).filter(|it| *it != JobState::Reserved),
+            failure: job.failure,
+            was_cold: job.body.is_none(),
+            to_trash: job.to_trash,
+            by_operator: job.by_operator,
+            by_name: job.by.and_then(Peer::name),
+            by_address: job.by.and_then(Peer::address),
+            replaced_by: job.replaced_by.map(|id| id.0),
+        };
+        let record = Record {
+            id: job.id.0,
+            tube: job.tube.as_str(),
+            body: job.body.unwrap_or_default(),
+            age: job.age,
+            delay: job.delay,
+            ran: job.held.unwrap_or_default(),
+            attempts: job.reserves,
+            timeouts: job.timeouts,
+            ending,
+        };
         let mut ring = self.ring.lock();
         ring.add(&record);
         self.memory.finished.set(ring.bytes());

@@ -34,7 +34,11 @@ pub(crate) async fn keep_sampled(operator: Arc<Operator>) {
     let Operator { server, member, .. } = &*operator;
     let history = &server.recorder.history;
     let started = member.wall().saturating_sub(server.uptime());
-    history.lock().mark(Mark::new(started.as_millis() as u64, member.id(), None));
+    history.lock().mark(Mark {
+        at_ms: started.as_millis() as u64,
+        member: member.id(),
+        term: None,
+    });
     let (mut point, mut leader, mut exchanges_left, mut refusals) =
         (Point::default(), None, 0, VecDeque::new());
     for sample in 0_u64.. {
@@ -62,7 +66,7 @@ pub(crate) async fn keep_sampled(operator: Arc<Operator>) {
             if let Some(new) =
                 status.leader.filter(|new| leader.replace(*new).is_some_and(|old| old != *new))
             {
-                history.lock().mark(Mark::new(now_ms, new, Some(status.term)));
+                history.lock().mark(Mark { at_ms: now_ms, member: new, term: Some(status.term) });
             }
         }
         sleep(SAMPLE_INTERVAL).await;

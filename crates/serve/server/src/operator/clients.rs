@@ -28,12 +28,13 @@ impl Operator {
 
     /// The hosts that this member has seen, and each token without an address.
     pub(super) fn own_clients(&self, after: Option<ClientKey>) -> ClientsPage {
-        let (after, mut page) = (after.unwrap_or_default(), ClientsPage::default());
-        page.clients = self.server.contacts.list(&after, CLIENTS_MAX + 1, self.wall_seconds());
+        let after = after.unwrap_or_default();
+        let mut clients = self.server.contacts.list(&after, CLIENTS_MAX + 1, self.wall_seconds());
         let tokens = self.names().map(|names| names.tokens_after(&after.0, CLIENTS_MAX + 1));
-        page.clients.extend(tokens.iter().flatten().map(|access| access.status()));
-        page.clients.sort_by_cached_key(ClientStatus::key);
-        page.observed_seconds = self.server.uptime().as_secs();
+        clients.extend(tokens.iter().flatten().map(|access| access.status()));
+        clients.sort_by_cached_key(ClientStatus::key);
+        let observed_seconds = self.server.uptime().as_secs();
+        let mut page = ClientsPage { clients, observed_seconds, ..ClientsPage::default() };
         cut(&mut page);
         page
     }
@@ -95,9 +96,8 @@ mod tests {
     fn page_of(step: usize, after: &ClientKey) -> ClientsPage {
         let mut page = ClientsPage::default();
         for number in (0..2000).step_by(step) {
-            let mut client = ClientStatus::default();
-            (client.name, client.allow, client.connections) =
-                (format!("{number:04}"), "x".repeat(number), 1);
+            let (name, allow) = (format!("{number:04}"), "x".repeat(number));
+            let client = ClientStatus { name, allow, connections: 1, ..ClientStatus::default() };
             page.clients.extend(Some(client).filter(|it| it.key() > *after));
         }
         cut(&mut page);

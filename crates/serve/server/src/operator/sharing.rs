@@ -47,7 +47,7 @@ impl Operator {
             }
             ShareRequest::Clients { after } => Reply::Clients(self.own_clients(after)),
             ShareRequest::Agents => Reply::Agents(self.connected_agents()),
-            _ => Reply::refused("this version does not support the request"),
+            ShareRequest::Findings => Reply::refused("only the cluster answers this request"),
         })
     }
 }

@@ -17,7 +17,6 @@ pub(crate) const STEP_BYTES: usize = 256 << 10;
 
 /// A file with jobs. It is stored and sent between members, so the order of the variants is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DataFile {
     /// The checkpoint that ends at this log index.
     Checkpoint(u64),

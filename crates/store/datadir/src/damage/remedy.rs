@@ -2,7 +2,6 @@
 
 /// The cheapest way to do without all damaged files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// The queue in memory needs none of them, so new checkpoints replace them.
     Checkpoint,

@@ -42,7 +42,6 @@ pub trait Donor: Send {
 
 /// Why there is no complete copy. The next download keeps the run files that have arrived.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CopyError {
     /// The other member has no intact copy, or cannot send one. The text is its reason.
     #[error("{0}")]

@@ -39,7 +39,6 @@ pub(super) enum EndedBy {
 
 /// Why a scheduled run has put no job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum MissedRun {
     /// The tube has reached its `max_jobs`, or the queue its limit of tubes.
     Skipped,

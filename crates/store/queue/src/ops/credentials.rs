@@ -58,7 +58,6 @@ pub enum CredentialKind {
 
 /// Where a token came from, and when it expires.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TokenRecord {
     /// Those who created it, or its invitation.
     pub issuers: Vec<String>,
@@ -72,7 +71,6 @@ pub struct TokenRecord {
 
 /// An invitation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct InvitationRecord {
     /// Those who created or renewed it, and so know its secret. Empty if that was not recorded.
     pub issuers: Vec<String>,

@@ -18,7 +18,6 @@ pub(crate) const STAGED_JOB_BYTES: u64 = 512;
 
 /// A step of a transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TransferStep {
     pub(crate) transfer: String,
     pub(crate) command: u64,

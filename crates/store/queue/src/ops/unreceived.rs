@@ -9,7 +9,6 @@ pub const UNRECEIVED_MAX: usize = 128;
 
 /// Selects reservations of one session. Jobs that it does not hold are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unreceived {
     /// These jobs.
     pub jobs: Vec<JobId>,

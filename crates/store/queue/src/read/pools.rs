@@ -11,7 +11,6 @@ const COUNTED_SCOPES_MAX: usize = 16;
 
 /// Why a tube delivers no job at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hold {
     /// What holds it back.
     pub rule: HoldRule,
@@ -21,7 +20,6 @@ pub struct Hold {
 
 /// What can hold a tube back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HoldRule {
     /// A pause.
     Pause,

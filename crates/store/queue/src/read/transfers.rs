@@ -12,13 +12,14 @@ impl Queue {
     pub fn transfers(&self, now: LogicalTime) -> Vec<TransferStatus> {
         let mut found = Vec::new();
         for (name, row) in self.transfers.iter().filter(|(_, row)| !row.staged.is_empty()) {
-            let mut status = TransferStatus::default();
-            (status.name, status.source, status.host) =
-                (name.clone(), row.source.clone(), row.host.clone());
-            (status.age, status.idle) =
-                (now.since(row.created).as_secs(), now.since(row.used).as_secs());
-            status.jobs = row.staged.len() as u64;
-            found.push(status);
+            found.push(TransferStatus {
+                name: name.clone(),
+                source: row.source.clone(),
+                host: row.host.clone(),
+                jobs: row.staged.len() as u64,
+                age: now.since(row.created).as_secs(),
+                idle: now.since(row.used).as_secs(),
+            });
         }
         found
     }
@@ -36,13 +37,19 @@ impl Queue {
     /// A page of a transfer's staged jobs, without their bodies.
     pub fn staged_jobs(&self, transfer: &str, from: usize, now: LogicalTime) -> Vec<StagingJob> {
         let report = |staged: &StagedJob| {
-            let (mut job, facts) = (StagingJob::default(), &staged.facts);
-            (job.id, job.tube, job.priority, job.ttr) =
-                (facts.id, facts.tube.to_string(), facts.priority, facts.ttr);
-            (job.hash, job.bytes, job.is_buried) = (facts.hash, facts.bytes, facts.is_buried);
-            job.delay = staged.delay_at(now);
-            job.age = facts.age.saturating_add(now.since(staged.at).as_secs());
-            job
+            let facts = &staged.facts;
+            StagingJob {
+                id: facts.id,
+                tube: facts.tube.to_string(),
+                priority: facts.priority,
+                ttr: facts.ttr,
+                delay: staged.delay_at(now),
+                is_buried: facts.is_buried,
+                age: facts.age.saturating_add(now.since(staged.at).as_secs()),
+                hash: facts.hash,
+                bytes: facts.bytes,
+                ..StagingJob::default()
+            }
         };
         let staged = self.transfers.get(transfer).into_iter().flat_map(|row| &row.staged);
         staged.skip(from).take(STAGING_ITEMS_MAX).map(report).collect()

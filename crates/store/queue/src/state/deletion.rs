@@ -26,7 +26,6 @@ pub(crate) enum Deleter {
 
 /// A job at the moment of its deletion.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Deletion<'a> {
     /// Its id.
     pub id: JobId,

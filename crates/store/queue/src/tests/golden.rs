@@ -372,13 +372,18 @@ fn overrun_and_share() -> [(&'static str, Record); 3] {
 
 fn issued_credentials() -> Record {
     let issuers = vec!["bob".to_owned()];
-    let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
-    (token.issuers, token.group) = (issuers.clone(), Some("web".to_owned()));
-    (token.idle_seconds, token.used_at) = (Some(60), 77);
-    (invitation.issuers, invitation.client) = (issuers, Some("web".to_owned()));
-    (invitation.expires_at, invitation.uses) = (1_800_000_000, 2);
-    (invitation.claims, invitation.is_renewable) = (vec![[9; 32]], true);
-    invitation.idle_seconds = Some(60);
+    let (web, idle_seconds) = (Some("web".to_owned()), Some(60));
+    let token =
+        TokenRecord { issuers: issuers.clone(), group: web.clone(), idle_seconds, used_at: 77 };
+    let invitation = InvitationRecord {
+        issuers,
+        client: web,
+        expires_at: 1_800_000_000,
+        uses: 2,
+        claims: vec![[9; 32]],
+        is_renewable: true,
+        idle_seconds,
+    };
     let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
     let kinds = [
         ("a", CredentialKind::IssuedToken(token)),

@@ -42,9 +42,15 @@ fn open() -> StagingChange {
 }
 
 fn job(id: u64, tube: &str, change: impl Fn(&mut StagingJob)) -> StagingJob {
-    let mut job = StagingJob::default();
-    (job.id, job.tube, job.priority, job.ttr, job.bytes, job.body) =
-        (id, tube.into(), 7, 60, 1, JobBody(b"x".into()));
+    let mut job = StagingJob {
+        id,
+        tube: tube.into(),
+        priority: 7,
+        ttr: 60,
+        bytes: 1,
+        body: JobBody(b"x".into()),
+        ..StagingJob::default()
+    };
     change(&mut job);
     job
 }

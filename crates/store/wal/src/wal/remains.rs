@@ -67,7 +67,6 @@ pub enum Content {
 
 /// Where an intact log begins and ends.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Extent {
     /// The last entry that was purged.
     pub purged: Option<EntryId>,

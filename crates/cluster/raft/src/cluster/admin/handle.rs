@@ -115,7 +115,7 @@ impl Administration {
         let member = |id, socket: Option<SocketAddr>| {
             let status = cluster.replica.with_state(|state| state.queue.member(MemberId(id)));
             let is_up = status.is_some_and(|status| status.is_heard && !status.is_over);
-            MemberView::new(id, is_up, socket.map(|socket| socket.ip()))
+            MemberView { id, is_up, ip: socket.map(|socket| socket.ip()) }
         };
         let mut members = vec![member(cluster.member(), None)];
         for (id, address) in cluster.others() {

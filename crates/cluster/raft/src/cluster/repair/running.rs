@@ -104,7 +104,7 @@ impl Repair<'_> {
         loop {
             let result = match self.remedy {
                 Remedy::Checkpoint => self.write_checkpoint().await,
-                _ => self.copy_and_restart().await,
+                Remedy::Replay | Remedy::Copy => self.copy_and_restart().await,
             };
             match result {
                 Ok(()) => sleep(RETRY_PAUSE).await,

@@ -66,17 +66,18 @@ pub(super) fn read(source: &mut Source, ids: &[u64]) -> Result<Vec<Peeked>, Move
 /// A job for the target, without its body.
 pub(super) fn described(stats: &Fields) -> StagingJob {
     let number = |key| u32::try_from(stats.number(key)).unwrap_or(u32::MAX);
-    let mut job = StagingJob::default();
-    (job.id, job.tube, job.age) =
-        (stats.number("id"), stats.text("tube").to_owned(), stats.number("age"));
-    (job.priority, job.ttr) = (number("pri"), number("ttr"));
-    match stats.text("state") {
-        "ready" => {}
+    let state = stats.text("state");
+    StagingJob {
+        id: stats.number("id"),
+        tube: stats.text("tube").to_owned(),
+        priority: number("pri"),
+        ttr: number("ttr"),
         // Servers round the time down, and a delay must not end early.
-        "delayed" => job.delay = number("time-left").saturating_add(1),
-        _ => job.is_buried = true,
+        delay: if state == "delayed" { number("time-left").saturating_add(1) } else { 0 },
+        is_buried: !matches!(state, "ready" | "delayed"),
+        age: stats.number("age"),
+        ..StagingJob::default()
     }
-    job
 }
 
 impl Found {

@@ -67,8 +67,7 @@ fn new_token(
     (hash, allow): (&str, &[String]),
     issuer: Option<&str>,
 ) -> Result<String, String> {
-    let mut record = TokenRecord::default();
-    record.issuers.push(draft.issuer(issuer)?);
+    let record = TokenRecord { issuers: vec![draft.issuer(issuer)?], ..TokenRecord::default() };
     let kind = CredentialKind::IssuedToken(record);
     draft.add(name, credential(hash, allow, kind)?)?;
     Ok(name.to_owned())

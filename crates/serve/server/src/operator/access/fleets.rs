@@ -89,8 +89,7 @@ mod tests {
 
     #[test]
     fn hosts_get_time_to_come_back_after_a_long_outage() {
-        let mut record = TokenRecord::default();
-        record.idle_seconds = Some(3600);
+        let record = TokenRecord { idle_seconds: Some(3600), ..TokenRecord::default() };
         let kind = CredentialKind::IssuedToken(record);
         let token = Credential { hash: [0; 32], allow: String::new(), kind };
         let entries = ["back", "gone"].map(|name| (name.to_owned(), token.clone())).into();

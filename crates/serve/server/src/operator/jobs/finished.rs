@@ -59,7 +59,7 @@ impl Operator {
         // A member that lags also lacks what it has not applied yet.
         page.gaps.extend(
             end.filter(|end| applied.logical < end.logical)
-                .map(|end| Period::new(Some(applied), end)),
+                .map(|end| Period { from: Some(applied), until: end }),
         );
         Ok(page)
     }

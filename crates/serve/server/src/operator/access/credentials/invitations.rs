@@ -131,10 +131,12 @@ pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<S
         record.claims.push(claim);
     }
     if let Some(name) = &token {
-        let mut token = TokenRecord::default();
-        (token.issuers, token.group) = (record.issuers.clone(), record.client.clone());
-        (token.idle_seconds, token.used_at) = (record.idle_seconds, draft.facts.logical_seconds);
-        let kind = CredentialKind::IssuedToken(token);
+        let kind = CredentialKind::IssuedToken(TokenRecord {
+            issuers: record.issuers.clone(),
+            group: record.client.clone(),
+            idle_seconds: record.idle_seconds,
+            used_at: draft.facts.logical_seconds,
+        });
         draft.add(name, Credential { hash: claim, allow: entry.allow, kind })?;
     }
     draft.update(name, record);

@@ -77,16 +77,15 @@ pub(in crate::operator) fn permissions_report(
     change: &CredentialsChange,
     (name, allow): (&str, String),
 ) -> PermissionsReport {
-    let (mut report, mut gained, mut lost) =
-        (PermissionsReport::default(), BTreeSet::new(), BTreeSet::new());
+    let (mut changed, mut gained, mut lost) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for (own, new) in &change.entries {
         let Some(new) = new else { continue };
         let (old, new) = (rights_of(&book.entries[own]), rights_of(new));
         gained.extend(new.beyond(&old));
         lost.extend(old.beyond(&new));
-        report.changed.push(own.clone());
+        changed.push(own.clone());
     }
-    let is_changed = |name: &String| report.changed.contains(name);
+    let is_changed = |name: &String| changed.contains(name);
     let removed = change
         .entries
         .iter()
@@ -95,14 +94,16 @@ pub(in crate::operator) fn permissions_report(
         .entries
         .iter()
         .filter(|(own, it)| is_host_of(name, own, it) && it.allow != allow && !is_changed(own));
-    report.cancelled = removed.map(|(own, _)| own.clone()).take(LISTED_MAX).collect();
-    (report.others_count, report.changed_count) =
-        (others.count() as u64, report.changed.len() as u64);
-    report.changed.truncate(LISTED_MAX);
-    report.gained = gained.into_iter().take(LISTED_MAX).collect();
-    report.lost = lost.into_iter().take(LISTED_MAX).collect();
-    report.allow = allow;
-    report
+    PermissionsReport {
+        cancelled: removed.map(|(own, _)| own.clone()).take(LISTED_MAX).collect(),
+        others_count: others.count() as u64,
+        changed_count: changed.len() as u64,
+        changed: changed.into_iter().take(LISTED_MAX).collect(),
+        gained: gained.into_iter().take(LISTED_MAX).collect(),
+        lost: lost.into_iter().take(LISTED_MAX).collect(),
+        allow,
+        ..PermissionsReport::default()
+    }
 }
 
 /// Adds what the `change` has in common with a `revocation` of the same tokens.

@@ -313,12 +313,13 @@ async fn answer_stranger(mut stream: Stream, operator: &Operator) -> Option<()> 
     let (request, keys) = (stream.read_u8().await.ok()?, operator.current_enrolment()?);
     let text: String = match request {
         STANDING_REQUEST => {
-            let (status, mut standing) =
-                (operator.member.local_status(), admin::Standing::default());
-            (standing.cluster, standing.has_quorum) =
-                (status.cluster, status.phase == PHASE_SERVING);
-            (standing.generation, standing.is_declared) =
-                (keys.issuer.generation(), operator.peers.is_some());
+            let status = operator.member.local_status();
+            let standing = admin::Standing {
+                cluster: status.cluster,
+                generation: keys.issuer.generation(),
+                has_quorum: status.phase == PHASE_SERVING,
+                is_declared: operator.peers.is_some(),
+            };
             return write_reply(&mut stream, &Reply::Setup(SetupReply::Standing(standing)))
                 .await
                 .ok();
