@@ -20,7 +20,6 @@ pub struct Server {
     control: Arc<Control>,
     board: Arc<Board>,
     client_address: String,
-    tls_address: Option<String>,
     member_address: Option<String>,
     /// `None` when its result was taken.
     task: Option<JoinHandle<Result<(), ServerError>>>,
@@ -35,7 +34,6 @@ impl Server {
             control,
             board,
             client_address: ports.client_address(),
-            tls_address: ports.with_tls.as_ref().map(|port| port.name().to_owned()),
             member_address: ports.member_address(),
             task: Some(task::spawn(lifecycle.run(ports))),
         }
@@ -44,11 +42,6 @@ impl Server {
     /// The plaintext address for clients: `IP:PORT` with the port that was actually bound, or `unix:PATH`.
     pub fn client_address(&self) -> &str {
         &self.client_address
-    }
-
-    /// The bound address for clients with TLS, if there is one.
-    pub fn tls_address(&self) -> Option<&str> {
-        self.tls_address.as_deref()
     }
 
     /// The bound address for other members. `None` for a single server.
@@ -61,7 +54,7 @@ impl Server {
         Arc::clone(&self.control) as _
     }
 
-    /// Has the server's phase, and its metrics if [`posts_metrics`](crate::ServerBuilder::posts_metrics) is set.
+    /// Has the server's phase, and its metrics if [`posts_metrics`](crate::Settings::posts_metrics) is set.
     pub fn board(&self) -> Arc<Board> {
         Arc::clone(&self.board)
     }

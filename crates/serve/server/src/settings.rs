@@ -14,8 +14,7 @@ use beanpole_protocol::admin::Setup;
 use beanpole_raft::{CheckpointLimits, SyncPolicy};
 use beanpole_system::memory;
 
-/// What a server is started with. A [`ServerBuilder`](crate::ServerBuilder) is made from these, and checks them. Its
-/// methods state the ranges.
+/// What a server is started with. A [`ServerBuilder`](crate::ServerBuilder) is made from these, and checks them.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The directory for jobs. `None`: they are in memory only.
@@ -42,7 +41,7 @@ pub struct Settings {
     pub segment_size_reported: Option<u64>,
     /// The memory budget, bytes. `None`: it depends on the machine. Read it with [`Self::memory_budget`].
     pub memory: Option<u64>,
-    /// Its part for the records of finished jobs, bytes. `None`: it depends on the budget.
+    /// Its part for the records of finished jobs, bytes. 0 turns them off. `None`: it depends on the budget.
     pub finished_memory: Option<u64>,
     /// The memory for jobs that are not in run files, bytes. `None`: their share of the budget. The simulation sets it
     /// to force evictions.

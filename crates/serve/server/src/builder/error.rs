@@ -2,8 +2,9 @@
 
 use crate::error::ServerError;
 
-/// Why [`ServerBuilder`](crate::ServerBuilder) could not start a server. Settings are named like its methods.
+/// Why [`ServerBuilder`](crate::ServerBuilder) could not start a server.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum BuildError {
     /// The caller does not run in a single-threaded tokio runtime. Reads rely on the order of the server's tasks.
     #[error(
@@ -13,6 +14,7 @@ pub enum BuildError {
     NeedsCurrentThreadRuntime,
     /// A number is out of its range.
     #[error("invalid {setting} {value}: expected {least} to {most}")]
+    #[non_exhaustive]
     OutOfRange {
         /// Which setting.
         setting: &'static str,
@@ -25,6 +27,7 @@ pub enum BuildError {
     },
     /// A value is malformed, or cannot be used here.
     #[error("invalid {setting} {value:?}: {why}")]
+    #[non_exhaustive]
     Invalid {
         /// Which setting.
         setting: &'static str,
@@ -35,6 +38,7 @@ pub enum BuildError {
     },
     /// A setting cannot be used without another.
     #[error("{setting} needs {other}")]
+    #[non_exhaustive]
     Needs {
         /// Which setting.
         setting: &'static str,

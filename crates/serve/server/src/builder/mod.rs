@@ -11,20 +11,18 @@ use std::sync::Arc;
 use socket2::Socket;
 
 pub use self::error::BuildError;
-use crate::access::Names;
 use crate::error::ServerError;
-use crate::keyring::Keyring;
 use crate::listener::Ports;
-use crate::options::{Address, ClusterConfig, Enrolment, Machine, TlsConfig};
+use crate::options::{Address, ClusterConfig, Machine};
 use crate::server::Server;
 use crate::settings::Settings;
-use beanpole_datadir::Restart;
 use beanpole_declared::Peers;
 use beanpole_raft::SyncPolicy;
 
 /// The settings of a server that has not started yet. See [`Server::builder`].
 ///
-/// The setters never fail: [`Self::start`] reports an invalid value.
+/// The setters never fail: [`Self::start`] reports an invalid value. For a setting without one, make the builder from
+/// [`Settings`].
 #[must_use = "a builder does nothing until it is started"]
 pub struct ServerBuilder {
     settings: Settings,
@@ -107,12 +105,6 @@ impl ServerBuilder {
         self
     }
 
-    /// The part of the memory budget for the records of finished jobs, bytes. 0 turns them off. The default, `None`, is about 2 %.
-    pub fn finished_memory(mut self, bytes: Option<u64>) -> Self {
-        self.settings.finished_memory = bytes;
-        self
-    }
-
     /// The maximum size of a job body, bytes: at most 64 MiB, and 1/32 of the memory budget. Default: 65,535.
     pub fn job_size_max(mut self, bytes: u32) -> Self {
         self.settings.job_size_max = bytes;
@@ -122,75 +114,6 @@ impl ServerBuilder {
     /// The maximum size of a log segment, bytes, at least 1 MiB. Default: 64 MiB.
     pub fn segment_size_max(mut self, bytes: u64) -> Self {
         self.settings.segment_size_max = bytes;
-        self
-    }
-
-    /// What `stats` reports as `binlog-max-size`, bytes. Default: [`Self::segment_size_max`].
-    pub fn segment_size_reported(mut self, bytes: u64) -> Self {
-        self.settings.segment_size_reported = Some(bytes);
-        self
-    }
-
-    /// Refuses puts when the free disk space, excluding the checkpoint reserve, is below this many bytes. The minimum
-    /// and default is 8 MiB.
-    pub fn disk_free_min(mut self, bytes: u64) -> Self {
-        self.settings.disk_free_min = bytes;
-        self
-    }
-
-    /// Writes a checkpoint when the log has grown by this many bytes, at least 1 MiB, and is 8 times as large as the
-    /// last checkpoint. Default: 256 MiB.
-    pub fn checkpoint_log_min(mut self, bytes: u64) -> Self {
-        self.settings.checkpoints.log_bytes_min = bytes;
-        self
-    }
-
-    /// Writes a checkpoint after this many ops at the latest, at least 1,000. Default: 3 million.
-    pub fn checkpoint_ops_max(mut self, ops: u64) -> Self {
-        self.settings.checkpoints.replay_ops_max = ops;
-        self
-    }
-
-    /// Whether statistics quote names like beanstalkd 1.13, or do not, like 1.12. Default: true.
-    pub fn quotes_names(mut self, quotes: bool) -> Self {
-        self.settings.quotes_names = quotes;
-        self
-    }
-
-    /// Whether the server posts its metrics on [`Server::board`] every second. Default: false.
-    pub fn posts_metrics(mut self, posts: bool) -> Self {
-        self.settings.posts_metrics = posts;
-        self
-    }
-
-    /// How many file descriptors clients must leave for the rest of the process. Default: 0.
-    pub fn other_files(mut self, count: u64) -> Self {
-        self.settings.other_files = count;
-        self
-    }
-
-    /// Enables TLS. Default: nothing is encrypted.
-    pub fn tls(mut self, tls: impl Into<Option<TlsConfig>>) -> Self {
-        self.settings.tls = tls.into();
-        self
-    }
-
-    /// Enforces these tokens and permissions. Default: every client may do everything.
-    pub fn tokens(mut self, names: impl Into<Option<Arc<Names>>>) -> Self {
-        self.settings.names = names.into();
-        self
-    }
-
-    /// Lets this member invite hosts and renew their certificates. Default: it cannot.
-    pub fn enrolment(mut self, enrolment: impl Into<Option<Arc<Enrolment>>>) -> Self {
-        self.settings.enrolment = enrolment.into();
-        self
-    }
-
-    /// Lets `beanpole cluster rotate` replace this member's keys. It takes the place of [`Self::enrolment`].
-    /// Default: the keys are fixed.
-    pub fn keyring(mut self, keyring: Option<Arc<dyn Keyring>>) -> Self {
-        self.settings.keyring = keyring;
         self
     }
 
@@ -205,13 +128,6 @@ impl ServerBuilder {
     /// operators change the membership.
     pub fn peers(mut self, peers: impl Into<Option<Arc<Peers>>>) -> Self {
         self.settings.peers = peers.into();
-        self
-    }
-
-    /// Lets a member repair damaged files with another member's, for which it restarts the whole process. Default: it
-    /// only reports them.
-    pub fn restart(mut self, restart: Option<Arc<dyn Restart>>) -> Self {
-        self.settings.restart = restart;
         self
     }
 

@@ -15,6 +15,12 @@ fn builder() -> ServerBuilder {
     Server::builder().listen("127.0.0.1:0").memory(128 << 20)
 }
 
+fn with(change: impl FnOnce(&mut Settings)) -> ServerBuilder {
+    let mut builder = builder();
+    change(&mut builder.settings);
+    builder
+}
+
 fn cluster(change: impl FnOnce(&mut ClusterConfig)) -> ClusterConfig {
     let mut cluster = ClusterConfig {
         listen: "127.0.0.1:0".to_owned(),
@@ -155,10 +161,16 @@ async fn invalid_settings_are_refused_with_their_limits() {
         (builder().job_size_max((4 << 20) + 1), "job_size_max 4194305: expected 0 to 4194304"),
         (builder().memory(1 << 40).job_size_max(u32::MAX), "expected 0 to 67108864"),
         (builder().segment_size_max(0), "invalid segment_size_max 0: expected 1048576 to"),
-        (builder().disk_free_min(0), "invalid disk_free_min 0: expected 8388608 to"),
-        (builder().checkpoint_log_min(0), "invalid checkpoint_log_min 0: expected 1048576 to"),
-        (builder().checkpoint_ops_max(999), "invalid checkpoint_ops_max 999: expected 1000 to"),
-        (builder().other_files(u64::MAX), "invalid other_files"),
+        (with(|it| it.disk_free_min = 0), "invalid disk_free_min 0: expected 8388608 to"),
+        (
+            with(|it| it.checkpoints.log_bytes_min = 0),
+            "invalid checkpoint_log_min 0: expected 1048576 to",
+        ),
+        (
+            with(|it| it.checkpoints.replay_ops_max = 999),
+            "invalid checkpoint_ops_max 999: expected 1000 to",
+        ),
+        (with(|it| it.other_files = u64::MAX), "invalid other_files"),
         (builder().sync(SyncPolicy::Every(Duration::ZERO)), "invalid sync (milliseconds) 0"),
         (builder().sync(SyncPolicy::Every(Duration::MAX)), "invalid sync (milliseconds)"),
     ] {
