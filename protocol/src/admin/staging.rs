@@ -116,8 +116,6 @@ pub struct StagingJob {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub enum StagingReply {
-    /// The level of the cluster is too low for transfers.
-    Unavailable,
     /// The answer to [`StagingRequest::List`].
     List {
         /// In order of their names.

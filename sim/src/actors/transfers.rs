@@ -166,7 +166,7 @@ impl<'a> Command<'a> {
                 (self.last_step, self.done) = (number, done.first().map_or(0, |range| range.1));
                 Ok(())
             }
-            Reply::Staging(StagingReply::Fenced | StagingReply::Unavailable) => bail!(Fenced),
+            Reply::Staging(StagingReply::Fenced) => bail!(Fenced),
             other => bail!("a step got {other:?}"),
         }
     }

@@ -62,8 +62,8 @@ impl<'a> Target<'a> {
         let runtime =
             task::runtime().map_err(|error| TransferError::Unreachable(error.to_string()))?;
         let target = Self { member, rerouted: RefCell::default(), runtime, control };
-        let is_able = target.ask(StagingRequest::List)? != StagingReply::Unavailable;
-        Ok(is_able.then_some(target))
+        let reply = target.ask_patiently(&Request::Staging(StagingRequest::List))?;
+        Ok((!matches!(reply, Reply::Refused { .. })).then_some(target))
     }
 
     /// The id of the cluster. A restore or a recovery changes it.
@@ -159,7 +159,9 @@ impl<'a> Target<'a> {
     fn ask(&self, request: StagingRequest) -> Result<StagingReply, TransferError> {
         match self.ask_patiently(&Request::Staging(request))? {
             Reply::Staging(reply) => Ok(reply),
-            Reply::Refused { .. } => Ok(StagingReply::Unavailable),
+            Reply::Refused { .. } => Err(TransferError::Refused(
+                "this operator no longer has the permission admin".to_owned(),
+            )),
             _ => Err(TransferError::Refused(UNEXPECTED.to_owned())),
         }
     }
@@ -317,9 +319,6 @@ fn json_bytes(job: &StagingJob) -> usize {
 fn unexpected(reply: &StagingReply) -> TransferError {
     match reply {
         StagingReply::Fenced => TransferError::Fenced,
-        StagingReply::Unavailable => {
-            TransferError::Refused("this operator no longer has the permission admin".to_owned())
-        }
         _ => TransferError::Refused(UNEXPECTED.to_owned()),
     }
 }
