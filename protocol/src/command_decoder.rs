@@ -9,7 +9,7 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
-use crate::body::{BODY_BUFFERED_BYTES_MAX, IncomingBody, MissingCrlf};
+use crate::body::{IncomingBody, MissingCrlf};
 use crate::command_line::{self, CommandLine, PutLine};
 use crate::commands::Command;
 use crate::line::{CRLF, LINE_BYTES_MAX, LineScanner, Scan, discard_line};
@@ -42,10 +42,6 @@ enum State {
 }
 
 impl CommandDecoder {
-    /// The most bytes that stay in the input buffer when [`Self::next_request`] returns `None`. A
-    /// buffer of a fixed size needs room for more than that.
-    pub const UNREAD_BYTES_MAX: usize = BODY_BUFFERED_BYTES_MAX + CRLF.len() - 1;
-
     /// A decoder at the start of a connection that accepts bodies of 0 to `job_size_max` bytes.
     #[must_use]
     pub fn new(job_size_max: u32) -> Self {
@@ -94,7 +90,7 @@ impl CommandDecoder {
     }
 
     /// The memory that an unfinished body takes up outside of the input buffer, bytes: at most twice
-    /// what has arrived, or [`BODY_BUFFERED_BYTES_MAX`] if that is more.
+    /// what has arrived, or [`BODY_BUFFERED_BYTES_MAX`](crate::BODY_BUFFERED_BYTES_MAX) if that is more.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         match &self.state {

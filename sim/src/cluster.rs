@@ -279,8 +279,7 @@ impl Cluster {
             client.set_members(&members)?;
             let (drain, stop) = (Box::pin(drain), Box::pin(std::future::pending()));
             beanpole_system::task::spawn(async move {
-                beanpole_agent::serve_and_drain(listener, client, Arc::default(), drain, stop)
-                    .await;
+                beanpole_agent::serve(listener, client, Arc::default(), drain, stop).await;
                 Process::current().end(Ending::Kill);
             });
             Ok(())

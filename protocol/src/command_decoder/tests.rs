@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use tokio_util::codec::Decoder;
 
 use super::*;
+use crate::BODY_BUFFERED_BYTES_MAX;
 use crate::samples::{any_command, any_pieces, feed};
 use crate::{CommandName, TUBE_NAME_LENGTH_MAX};
 
@@ -543,7 +544,7 @@ fn decode(stream: &[u8], pieces: &[usize], job_size_max: u32) -> Vec<Request> {
         while let Some(request) = decoder.next_request(input) {
             requests.push(request);
         }
-        assert!(input.len() <= CommandDecoder::UNREAD_BYTES_MAX, "{} unread", input.len());
+        assert!(input.len() <= BODY_BUFFERED_BYTES_MAX + 1, "{} unread", input.len());
         let held_bytes = decoder.held_bytes();
         let held_bytes_max = BODY_BUFFERED_BYTES_MAX.max(2 * stream.len());
         assert!(held_bytes <= held_bytes_max, "{held_bytes} of {held_bytes_max} held");

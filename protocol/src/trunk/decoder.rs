@@ -185,13 +185,6 @@ impl MemberFrameDecoder {
         Ok(None)
     }
 
-    /// As [`ClientFrameDecoder::held_bytes`], without the parts of a [`MemberFrame::Resumed`], which
-    /// are less than 16 KiB.
-    #[must_use]
-    pub fn held_bytes(&self) -> usize {
-        self.reader.held_bytes()
-    }
-
     fn add(&mut self, head: MemberHead, payload: Bytes) -> Result<Option<Incoming>, FrameError> {
         if let Some(resumed) = &mut self.resumed {
             let MemberHead::Was { number, bytes: _ } = head else {

@@ -411,7 +411,7 @@ impl Arguments {
             let libraries = Arc::new(Libraries::default());
             let status = format!("Applications connect to {address}.");
             drop(sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]));
-            let served = beanpole_agent::serve_and_drain(
+            let served = beanpole_agent::serve(
                 listener,
                 client.clone(),
                 Arc::clone(&libraries),

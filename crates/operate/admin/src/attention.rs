@@ -27,11 +27,6 @@ impl Workforce {
         Self { workers, reserved_jobs }
     }
 
-    /// Whether no worker is connected.
-    pub fn is_empty(self) -> bool {
-        self.workers == 0
-    }
-
     /// Whether a tube with ready jobs that nobody watches now really has no worker. Laravel watches one tube at a time,
     /// and returns to the others only after a poll or a job. `wait` is that of the next job in seconds, if it is known.
     pub fn neglects(self, wait: Option<u64>) -> bool {

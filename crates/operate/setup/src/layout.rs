@@ -239,11 +239,6 @@ impl Layout {
         (dir.is_absolute() && Path::new(PACKAGED_DECLARATION).exists()).then_some(dir)
     }
 
-    /// Whether `cluster create` or `join` has written its configuration file.
-    pub fn is_created(&self) -> bool {
-        configuration::is_created(&self.config)
-    }
-
     /// Whether the configuration file names another data directory, as on a disk that is mounted elsewhere.
     pub fn is_moved(&self) -> bool {
         let named = configuration::data_dir(&self.config).ok().flatten();

@@ -23,4 +23,4 @@ mod refusals;
 mod replies;
 
 pub use figures::{Figures, Libraries};
-pub use listener::{serve, serve_and_drain};
+pub use listener::serve;

@@ -36,20 +36,11 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
-pub fn serve(
-    listener: Listener,
-    client: Client,
-    libraries: Arc<Libraries>,
-    stop: BoxFuture<'_, ()>,
-) -> BoxFuture<'_, ()> {
-    serve_and_drain(listener, client, libraries, Box::pin(std::future::pending()), stop)
-}
-
-/// Like [`serve`], but it also stops after a drain, which begins when `drain` completes with its time limit.
+/// It also stops after a drain, which begins when `drain` completes with its time limit.
 ///
 /// A draining agent hands out no jobs, and serves all other commands until no job is reserved. Then it accepts no more
 /// connections, and gives the newest a moment to finish.
-pub fn serve_and_drain<'a>(
+pub fn serve<'a>(
     listener: Listener,
     client: Client,
     libraries: Arc<Libraries>,

@@ -119,13 +119,8 @@ impl TubeCopy {
         self.missed_runs = tubes;
     }
 
-    /// Adds the next tubes, or counts them if there is no room.
-    pub fn add<'a>(&mut self, tubes: impl ExactSizeIterator<Item = (&'a str, TubeFigures)>) {
-        self.add_with_holds(tubes.map(|(name, figures)| (name, figures, None)));
-    }
-
-    /// The same, with the rule that holds back each tube's ready jobs.
-    pub fn add_with_holds<'a>(&mut self, tubes: impl ExactSizeIterator<Item = Row<'a>>) {
+    /// Adds the next tubes, each with the rule that holds back its ready jobs, or counts them if there is no room.
+    pub fn add<'a>(&mut self, tubes: impl ExactSizeIterator<Item = Row<'a>>) {
         if self.bytes >= self.memory.connections.limit / MEMORY_PART {
             self.left_out += tubes.len() as u64;
             return;
@@ -183,8 +178,8 @@ mod tests {
         let mut copy = TubeCopy::new(Duration::ZERO, Arc::clone(&memory));
         let figures = TubeFigures { ready: 3, created: 70_000, ..TubeFigures::default() };
         let tubes = [("mail", figures), ("default", TubeFigures::default()), ("video", figures)];
-        copy.add(tubes[..2].iter().copied());
-        copy.add(tubes[2..].iter().copied());
+        copy.add(tubes[..2].iter().map(|&(name, it)| (name, it, None)));
+        copy.add(tubes[2..].iter().map(|&(name, it)| (name, it, None)));
         assert_eq!(
             copy.slices().flatten().collect::<Vec<_>>(),
             tubes.map(|(name, it)| (name, it, None))
@@ -201,7 +196,7 @@ mod tests {
         let name = "n".repeat(200);
         let slice = vec![(name.as_str(), TubeFigures::default()); 1000];
         for _ in 0..20 {
-            copy.add(slice.iter().copied());
+            copy.add(slice.iter().map(|&(name, it)| (name, it, None)));
         }
         let there = copy.slices().flatten().count() as u64;
         assert!((1000..10_000).contains(&there), "{there}");

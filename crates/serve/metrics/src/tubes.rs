@@ -335,7 +335,7 @@ mod tests {
 
     async fn shown(query: &str, tubes: &[(&str, TubeFigures)]) -> Vec<(String, TubeFigures)> {
         let mut copy = copy();
-        copy.add(tubes.iter().copied());
+        copy.add(tubes.iter().map(|&(name, it)| (name, it, None)));
         let selection = Selection::of(query).expect("the query is sound");
         let shown = selection.choose(&copy).await;
         let mut tubes: Vec<_> =
@@ -365,7 +365,7 @@ mod tests {
         let mut copy = copy();
         let names: Vec<_> = (0..3000_u64).map(|tube| (tube, format!("t{tube}"))).collect();
         for slice in names.chunks(700) {
-            copy.add(slice.iter().map(|(number, name)| (name.as_str(), tube(1, *number))));
+            copy.add(slice.iter().map(|(number, name)| (name.as_str(), tube(1, *number), None)));
         }
         let shown = Selection::default().choose(&copy).await;
         assert_eq!((shown.tubes.len(), shown.left_out), (SHOWN_MAX, 2000));
@@ -378,7 +378,9 @@ mod tests {
         let mut copy = copy();
         copy.set_dead_letter_tubes(["failed-1", "failed-2", "mail-0"].into_iter());
         copy.add(
-            ["failed-1", "failed-2", "mail-0", "mail-1"].map(|it| (it, tube(1, 0))).into_iter(),
+            ["failed-1", "failed-2", "mail-0", "mail-1"]
+                .map(|it| (it, tube(1, 0), None))
+                .into_iter(),
         );
         let selection = Selection::of("group=[0-9]").expect("the query is sound");
         assert_eq!(selection.choose(&copy).await.dead_letter, HashSet::from(["failed-*".into()]));
@@ -388,9 +390,7 @@ mod tests {
     async fn a_group_is_held_only_if_its_longest_wait_is() {
         let (mut copy, rate) = (copy(), Some("rate"));
         let tubes = [("a1", 5, rate), ("a2", 9, None), ("b1", 9, rate), ("b2", 5, None)];
-        copy.add_with_holds(
-            tubes.map(|(name, wait, rule)| (name, tube(1, wait), rule)).into_iter(),
-        );
+        copy.add(tubes.map(|(name, wait, rule)| (name, tube(1, wait), rule)).into_iter());
         let selection = Selection::of("group=[0-9]").expect("the query is sound");
         assert_eq!(selection.choose(&copy).await.held, HashMap::from([("b*".into(), "rate")]));
     }

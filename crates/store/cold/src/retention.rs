@@ -195,10 +195,3 @@ impl RunSet {
         Ok(())
     }
 }
-
-impl Resident {
-    /// The sum.
-    pub fn total(&self) -> usize {
-        self.indexes + self.tombstones + self.sealed + self.cache + self.cursors + self.compaction
-    }
-}

@@ -37,11 +37,6 @@ impl Tombstones {
         self.records
     }
 
-    /// The number of taken records.
-    pub fn taken(&self) -> u32 {
-        self.taken
-    }
-
     /// The number of untaken records.
     pub fn untaken(&self) -> u32 {
         self.records - self.taken

@@ -118,11 +118,6 @@ impl DataDirectory {
         Arc::clone(&self.lock)
     }
 
-    /// The path of the directory.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Increments the incarnation. Returns the new one, which is durable.
     ///
     /// # Errors

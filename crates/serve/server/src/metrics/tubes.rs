@@ -20,7 +20,7 @@ pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
         operator.member.tube_times(|it| copy.set_times(it.pool_histograms(), it.tube_histograms()));
         copy.set_missed_runs(missed_runs(&operator));
         let add = |tubes: &[(Option<Hold>, TubeStats)]| {
-            copy.add_with_holds(tubes.iter().map(|(hold, tube)| {
+            copy.add(tubes.iter().map(|(hold, tube)| {
                 (tube.name.as_str(), figures(tube, server), hold.map(|it| it.rule.as_str()))
             }));
         };

@@ -216,15 +216,6 @@ impl Queue {
         }
     }
 
-    /// Reads the part of `range` that is within a body. Unlike [`Self::body`], it does not detect damage on the disk.
-    pub fn body_range(&self, body: &Body, range: Range<usize>) -> Bytes {
-        let range = within(body, range);
-        match body {
-            Body::Here(bytes) => bytes.slice(range),
-            Body::Cold(at) => self.cold.body_range(*at, range),
-        }
-    }
-
     /// Reads the part of `range` that is within a body, for an operator. See [`ColdJobs::inspect_body`].
     pub fn inspect_body(&self, body: &Body, range: Range<usize>) -> Option<Bytes> {
         let range = within(body, range);

@@ -43,9 +43,6 @@ impl Level {
     /// An ended session's jobs are released in order of reservation, not of deadline.
     pub(crate) const RELEASE_IN_RESERVATION_ORDER: Self = Self(2);
 
-    /// The steps of a bulk command carry a [`Precondition`](crate::Precondition).
-    pub const PRECONDITIONS: Self = Self(3);
-
     /// An operator's pause keeps its tube in existence, and clients cannot shorten it.
     pub const OPERATOR_PAUSES: Self = Self(3);
 

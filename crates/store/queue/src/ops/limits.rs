@@ -74,11 +74,6 @@ impl LimitsChange {
         let named = [tubes, watches, reserved_jobs, sessions].into_iter().flatten();
         named.max().filter(|limit| *limit > LIMIT_MAX)
     }
-
-    /// Whether no limit changes.
-    pub fn is_empty(self) -> bool {
-        self == Self::default()
-    }
 }
 
 impl Limits {

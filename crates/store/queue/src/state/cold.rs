@@ -89,15 +89,10 @@ pub trait ColdJobs: Debug + Send + Sync {
         self.body(at)
     }
 
-    /// Reads a range within a body. A checksum of the whole body need not be verified.
-    fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
-        self.body(at).slice(range)
-    }
-
-    /// Like [`Self::body_range`], for a reader that can do without the body: `None` if it is damaged. A range of the
+    /// Reads a range within a body, for a reader that can do without it: `None` if it is damaged. Only a range of the
     /// whole body is verified.
     fn inspect_body(&self, at: ColdBody, range: Range<usize>) -> Option<Bytes> {
-        Some(self.body_range(at, range))
+        Some(self.body(at).slice(range))
     }
 
     /// Drops the body of a job that has ended.

@@ -75,11 +75,6 @@ impl Checkpoints {
 }
 
 impl Incoming {
-    /// Identifies the file.
-    pub fn id(&self) -> IncomingId {
-        self.id
-    }
-
     /// The length with all pieces that were appended, durable or not.
     pub fn length(&self) -> u64 {
         self.length

@@ -309,17 +309,9 @@ impl Administration {
         Ok(())
     }
 
-    /// Replicates a change, and returns its outcome once it is applied here.
+    /// Replicates a change, and returns its outcome once it is applied here. If there is a precondition, the log
+    /// names the operator.
     pub async fn operate(
-        &self,
-        action: OperatorAction,
-        precondition: Option<&Precondition>,
-    ) -> Result<OperatorOutcome, Refusal> {
-        self.operate_as(None, action, precondition).await
-    }
-
-    /// Like [`Self::operate`]. If there is a precondition, the log names the operator.
-    pub async fn operate_as(
         &self,
         operator: Option<&str>,
         action: OperatorAction,

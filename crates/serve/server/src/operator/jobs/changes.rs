@@ -116,7 +116,7 @@ impl Operator {
             let jobs = self.select(&mut walk, change, most).await?;
             let precondition = walk.precondition(start);
             changed = change_all(change, &jobs, |action| {
-                self.member.operate_as(operator, action, Some(&precondition))
+                self.member.operate(operator, action, Some(&precondition))
             })
             .await?;
         }
@@ -197,7 +197,7 @@ impl Operator {
         for tubes in names.chunks(STEP_MAX) {
             let (tubes, seconds) = (tubes.to_vec(), *seconds);
             let outcome =
-                self.member.operate(OperatorAction::Pause { tubes, seconds }, None).await?;
+                self.member.operate(None, OperatorAction::Pause { tubes, seconds }, None).await?;
             if outcome.lacks_room && pattern.name().is_some() {
                 return Err(tube_limit(pattern.as_str()));
             }
@@ -234,7 +234,7 @@ impl Operator {
             body: body.0.into(),
             replaces: replaces.map(JobId),
         };
-        match (self.member.operate(action, None).await?, replaces) {
+        match (self.member.operate(None, action, None).await?, replaces) {
             (OperatorOutcome { lacks_room: true, .. }, _) => Err(tube_limit(&tube)),
             (OperatorOutcome { inserted: Some(job), .. }, _) => Ok(Reply::Inserted { id: job.0 }),
             (_, replaced) => Err(Refusal::Request(format!(

@@ -55,7 +55,9 @@ impl Operator {
             if !bodies.is_empty() {
                 self.require_room(&bodies).await?;
             }
-            self.member.operate(OperatorAction::Transfer(Box::new(step.clone())), None).await?;
+            self.member
+                .operate(None, OperatorAction::Transfer(Box::new(step.clone())), None)
+                .await?;
         }
         // An applied opening has no answer if another command has opened the transfer since.
         Ok(Reply::Staging(answer().unwrap_or(StagingReply::Fenced)))
