@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::host::AppHost;
-use crate::support::{Client, Cluster, PATIENCE, Relay, member_at_level_4};
+use crate::support::{Client, Cluster, PATIENCE, Relay, cluster_of};
 
 /// A new member may let no lease expire during its first minute.
 const EXPIRY_MAX: Duration = Duration::from_secs(100);
 
 fn behind_relay(flags: &str) -> (Cluster, Relay, AppHost) {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     let relay = Relay::to(cluster.address(0), usize::MAX);
     let host = AppHost::start(&format!("--members {} {flags}", relay.address));
     host.wait_for_log("connected to a member");

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::for_both;
 use crate::support::{
     Client, Cluster, Ended, PATIENCE, Relay, Server, ServerOptions, Target, agent_of,
-    cluster_command, cluster_of, member_at_level_4, run_to_end, tube_command, wait_until,
+    cluster_command, cluster_of, run_to_end, tube_command, wait_until,
 };
 
 /// How many jobs are put while others are moved.
@@ -86,7 +86,7 @@ fn a_cluster_is_not_moved_to_itself() {
 /// An agent answers `use` before the cluster knows of it.
 #[test]
 fn a_cluster_is_not_moved_to_its_distant_agent() {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     let agent = agent_of(&[Relay::distant(cluster.address(0)).address]);
     agent.client().put("0 0 60", b"stays").expect("the agent serves");
     let mut command = move_command(&cluster.address(0).to_string(), &agent.address().to_string());
@@ -96,7 +96,7 @@ fn a_cluster_is_not_moved_to_its_distant_agent() {
 
 #[test]
 fn a_cluster_at_its_tube_limit_is_not_moved_to_itself() {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     let addresses = [cluster.address(0), Relay::distant(cluster.address(0)).address];
     let [from, to] = addresses.map(|address| address.to_string());
     for limit in ["2", "1"] {
@@ -139,7 +139,7 @@ fn server_with_only_stats() -> SocketAddr {
 #[test]
 fn the_probe_tube_leaves_room_at_the_target() {
     let mut from = Server::start(Target::Beanpole, ServerOptions::default());
-    let to = member_at_level_4();
+    let to = cluster_of(1);
     // For the mover's marker and `mail`.
     let mut limits = cluster_command(&to.data(0), &["limits", "--tubes", "2"]);
     assert_eq!(run_to_end(&mut limits).expect("it ends").code, Some(0));

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{Cluster, ClusterOptions, PATIENCE, Target};
+use super::{Cluster, ClusterOptions, Target};
 
 /// The default options for a cluster of the server under test.
 pub(crate) fn cluster_options() -> ClusterOptions {
@@ -18,13 +18,6 @@ pub(crate) fn cluster_options() -> ClusterOptions {
 pub(crate) fn cluster_of(members: u8) -> Cluster {
     let options = ClusterOptions { members, ..cluster_options() };
     Cluster::start_with(options).expect("nothing special is asked for")
-}
-
-/// A cluster of one member that has activated level 4.
-pub(crate) fn member_at_level_4() -> Cluster {
-    let mut cluster = cluster_of(1);
-    cluster.wait_for("level 4", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level >= Some(4)));
-    cluster
 }
 
 /// The command `beanpole cluster` for the member with this data directory.

@@ -21,9 +21,7 @@ pub(crate) use beanpole_testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
     Random, Server, ServerOptions, Transport, Way, can_worsen, free_port, is_port_free,
 };
-pub(crate) use cluster::{
-    cluster_command, cluster_of, cluster_options, member_at_level_4, tube_command,
-};
+pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
 pub(crate) use exclusion::{Lock, alone, one_of};
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;

@@ -1,7 +1,7 @@
 //! Commands that a client sends before the member has confirmed their session or their tubes.
 
 use super::frames::{Trunk, token};
-use crate::support::{Cluster, PATIENCE, agent_before, cluster_of, member_at_level_4};
+use crate::support::{Cluster, PATIENCE, agent_before, cluster_of};
 
 const OPEN_IN_EPOCH: u64 = 1 << 63;
 const PUT: &str = "put 0 0 60 1\r\nx";
@@ -18,7 +18,7 @@ fn end_epoch(trunk: &mut Trunk) {
 
 #[test]
 fn commands_behind_an_opening_of_an_old_epoch_wait_for_their_repetition() {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     let mut trunk = trunk_to(&cluster);
     end_epoch(&mut trunk);
     trunk.send(&format!("resume 1 {} 10000 {OPEN_IN_EPOCH}\r\n", token(1)));
@@ -31,7 +31,7 @@ fn commands_behind_an_opening_of_an_old_epoch_wait_for_their_repetition() {
 
 #[test]
 fn a_wrong_prediction_drops_the_commands_behind_it() {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     cluster.client(0).expect(PUT, "INSERTED 1");
     let mut trunk = trunk_to(&cluster);
     trunk.open(1, 1);
@@ -46,7 +46,7 @@ fn a_wrong_prediction_drops_the_commands_behind_it() {
 /// The agent's own `USING` provokes a reset, while the member postpones the put.
 #[test]
 fn a_library_that_closes_without_reading_still_puts_its_job() {
-    let cluster = member_at_level_4();
+    let cluster = cluster_of(1);
     let agent = agent_before(&cluster);
     let (mut trunk, mut worker) = (trunk_to(&cluster), cluster.client(0));
     worker.expect("watch mail", "WATCHING 2");

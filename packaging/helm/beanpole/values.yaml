@@ -56,7 +56,6 @@ agent:
   replicas: 2
   allow: ["put=*", "work=*", "look=*", "manage=*"]
   # Agents refuse puts once no member has served for this long, from 1s to 45s. We recommend 5s. Without it, clients wait.
-  # This value and the next need an image of 0.5.0 or later.
   failAfter: ""
   # How long a stopping agent waits for workers to finish their jobs. The default is 60.
   drainSeconds: null
