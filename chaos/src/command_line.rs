@@ -153,7 +153,7 @@ struct UpgradeOptions {
     /// The released server [default: built once from this clone].
     #[arg(long)]
     released: Option<PathBuf>,
-    /// Begin with a manual setup instead of `cluster create` and `join`. Releases before 0.3.0 need that.
+    /// Begin with a manual setup instead of `cluster create` and `join`.
     #[arg(long)]
     manual: bool,
     /// Use the DNS names and the slow fsync of `production`. With --manual, also its own CA and token files.

@@ -2,7 +2,7 @@
 //! and their memory does not grow. The limits are meant for a release build, and for sizes of which
 //! even a tenth exceeds the memory (about 30,000 jobs):
 //!
-//!     cargo test --release --test integration scale:: -- --ignored
+//!     cargo test --workspace --release --test integration scale:: -- --ignored
 
 mod crowd_tests;
 mod failed_tests;

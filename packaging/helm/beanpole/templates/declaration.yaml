@@ -31,8 +31,7 @@ data:
     {{- if .Values.backup.enabled }}
     [operators.backup]
     secret_file = "backup"
-    {{- /* An upgrade of the chart alone keeps the image, and 0.4 lacks the narrower permission. */}}
-    allow = [{{ ternary "admin" "backup" (hasPrefix "0.4." (toString .Values.image.tag)) | quote }}]
+    allow = ["backup"]
     {{- end }}
     {{- range $pattern, $rules := .Values.tubes }}
     [tubes.{{ toJson $pattern }}]

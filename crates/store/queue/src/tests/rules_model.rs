@@ -475,7 +475,7 @@ fn tubes_do_what_their_rules_promise() {
         return run(seed);
     }
     for seed in 0..RUNS {
-        println!("repeat with: BEANPOLE_SEED={seed} cargo test --lib rules_promise");
+        println!("repeat with: BEANPOLE_SEED={seed} cargo test --workspace --lib rules_promise");
         run(seed);
     }
 }

@@ -44,7 +44,7 @@ pub struct ClusterOptions {
     /// [`Cluster::tls_address`]: super::Cluster::tls_address
     pub has_tls: bool,
     /// Whether `cluster create` and `join` set the members up, with the cluster's own CA and stored tokens. Otherwise
-    /// the test bed writes their files, as for a manual setup. Excludes `has_tls`, and needs release 0.3.0.
+    /// the test bed writes their files, as for a manual setup. Excludes `has_tls`.
     pub is_created: bool,
     /// Whether members have DNS names, tokens and a 2 ms fsync. Needs cables, the namespaces of a run, and `has_tls`
     /// or `is_created`.
