@@ -31,13 +31,21 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         says: "only crates/base/system/src/disk.rs names std::fs",
         within: &["src/", "crates/", "protocol/"],
-        except: &["crates/base/system/src/disk.rs", "crates/testing/testing/"],
+        except: &[
+            "crates/base/system/src/disk.rs",
+            "crates/testing/testing/",
+            "crates/testing/testbed/",
+        ],
         names: &["std::fs", "tokio::fs"],
     },
     Rule {
         says: "only crates/base/system/src/clock.rs reads time",
         within: &["src/", "crates/", "protocol/"],
-        except: &["crates/base/system/src/clock.rs", "crates/testing/testing/"],
+        except: &[
+            "crates/base/system/src/clock.rs",
+            "crates/testing/testing/",
+            "crates/testing/testbed/",
+        ],
         names: &[
             "std::time::Instant",
             "std::time::SystemTime",

@@ -31,7 +31,8 @@ fn data_of_every_format_serves_at_the_level_of_the_last_release_with_all_its_fea
         assert_eq!(status(&data)["level"], RELEASED, "{}", left.name);
         for line in [
             "tube set x max_failures=2 overrun=1m backoff=1s",
-            "tube set y.* pool=y share=workers",
+            "tube set y.* pool=y",
+            "tube set y share=workers",
             "tube put x body",
             "tube pause x",
             "tube bury x --yes",

@@ -60,6 +60,11 @@ fn rules_and_the_changes_of_operators_are_read_from_checkpoint_and_log() {
             let slow = r#"{"expire":"40000d","max_reserved":"2","retry_delays":"10s,1m"}"#;
             expect_rules(&left, &format!("{name}-slow"), slow);
         }
+        // The transcript of 0.2.0 ends an operator's pause with `pause-tube`. Today only an operator can end it.
+        if left.stem.ends_with("format-2/rules") {
+            let resumed = run_to_end(&mut left.command("tube resume *-slow")).expect("it ends");
+            assert_eq!(resumed.code, Some(0), "{resumed:?}");
+        }
         left.take_all(server);
     }
 }

@@ -159,7 +159,10 @@ fn a_lease_that_is_over_ends_the_session_and_gives_its_jobs_to_others() {
 fn a_session_can_be_opened_again_after_a_lost_reply() {
     let mut server = server(None);
     let mut first = Trunk::to(&mut server);
+    // An opening and a `use` are answered before their commit, which `stats` waits for.
+    let mut reader = server.connect();
     first.open(1, 1);
+    reader.expect_prefix("stats", "OK ");
     let mut second = Trunk::to(&mut server);
     second.open(1, 1);
     assert_eq!(first.frame(), "moved 1");

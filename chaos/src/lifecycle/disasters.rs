@@ -54,7 +54,7 @@ fn expect_refusal(world: &World, old: &Member) -> Result<()> {
 /// Any one of the new hosts has the name of any old member. No other host is told of the new ones.
 pub(super) fn restore(world: &mut World) -> Result<()> {
     let backup = world.backup.take().context("there is no backup")?;
-    let key = world.recovery_key.clone().context("`cluster create` has printed no recovery key")?;
+    let key = world.recovery_key.clone();
     let kept_name = world.members[world.random.index(MEMBERS)].host.name.clone();
     let keeper = world.random.index(MEMBERS);
     world.members.clear();

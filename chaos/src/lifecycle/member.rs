@@ -19,11 +19,11 @@ pub(super) struct Member {
 pub(super) type First = (Member, String);
 
 impl Member {
-    /// Also returns the recovery key, which a release before 0.4.0 does not have.
-    pub(super) fn create(host: Host) -> Result<(First, Option<String>)> {
+    /// Also returns the recovery key.
+    pub(super) fn create(host: Host) -> Result<(First, String)> {
         let (member, result) =
             Self::set_up(host, &["cluster", "create", "--certificate-life", CERTIFICATE_LIFE])?;
-        Ok(((member, text(&result, "token")?), text(&result, "recovery_key").ok()))
+        Ok(((member, text(&result, "token")?), text(&result, "recovery_key")?))
     }
 
     pub(super) fn join(host: Host, token: &str, options: &[&str]) -> Result<Self> {

@@ -9,7 +9,7 @@ use super::world::{MEMBERS, World};
 /// One member stops, and then loses its disk. The others keep their quorum, so no job is exempt from the checks.
 pub(super) fn make_mistakes(world: &mut World) -> Result<()> {
     let backup = world.backup.as_ref().context("there is no backup")?.path.clone();
-    let key = world.recovery_key.clone().context("there is no recovery key")?;
+    let key = world.recovery_key.clone();
     let restore = ["restore", "--from", &backup, "--recovery-key", &key, "--again"];
     let cluster = text(&world.operator.run(&["cluster", "status"])?, "cluster")?;
     let mut victim = world.members.remove(world.random.index(MEMBERS));

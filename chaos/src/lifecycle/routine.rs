@@ -80,10 +80,10 @@ pub(super) fn revoke(world: &mut World) -> Result<()> {
 
 pub(super) fn rotate(world: &mut World) -> Result<()> {
     let key = text(&world.operator.run(&["cluster", "rotate"])?, "recovery_key")?;
-    ensure!(Some(&key) != world.recovery_key.as_ref(), "the recovery key has not changed");
+    ensure!(key != world.recovery_key, "the recovery key has not changed");
     let shown = text(&world.operator.run(&["cluster", "recovery-key"])?, "recovery_key")?;
     ensure!(shown == key, "`cluster recovery-key` shows another key than `cluster rotate`");
-    world.recovery_key = Some(key);
+    world.recovery_key = key;
     world.back_up()
 }
 

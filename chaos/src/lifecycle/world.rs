@@ -38,7 +38,7 @@ pub(super) struct World {
     pub(super) revoked: Vec<Credential>,
     pub(super) members: Vec<Member>,
     pub(super) operator: Operator,
-    pub(super) recovery_key: Option<String>,
+    pub(super) recovery_key: String,
     /// The newest.
     pub(super) backup: Option<Backup>,
     pub(super) random: Random,
