@@ -1,43 +1,84 @@
 //! The integration tests run beanpole as its users do: with sockets, signals and a real disk. Many also run
 //! with Debian's beanstalkd, to check the test itself. If this machine lacks something, its tests are skipped
 //! with a line on stderr; with `BEANPOLE_CI=1` they fail.
+//!
+//! `cargo test` builds only the first group of suites. `cargo test --workspace` enables the feature `all-tests`.
+
+#![cfg_attr(
+    not(feature = "all-tests"),
+    expect(dead_code, unused_imports, reason = "the other suites use the rest of the helpers")
+)]
 
 mod access;
 mod agent;
-mod attention;
-mod backup;
-mod bench;
-mod chaos;
-mod cli;
-mod clients;
 mod cluster;
 mod conformance;
-mod console;
-mod damage;
-mod declared;
-mod demo;
-mod disaster;
 mod durability;
-mod early;
-mod fence;
-mod frameworks;
-mod import;
-mod interfaces;
-mod memory;
-mod metrics;
-mod moving;
-mod printed;
-mod released;
-mod remote;
-mod restart;
-mod rules;
-mod scale;
-mod scarcity;
-mod setup;
-mod stalls;
 mod support;
+
+#[cfg(feature = "all-tests")]
+mod attention;
+#[cfg(feature = "all-tests")]
+mod backup;
+#[cfg(feature = "all-tests")]
+mod bench;
+#[cfg(feature = "all-tests")]
+mod chaos;
+#[cfg(feature = "all-tests")]
+mod cli;
+#[cfg(feature = "all-tests")]
+mod clients;
+#[cfg(feature = "all-tests")]
+mod console;
+#[cfg(feature = "all-tests")]
+mod damage;
+#[cfg(feature = "all-tests")]
+mod declared;
+#[cfg(feature = "all-tests")]
+mod demo;
+#[cfg(feature = "all-tests")]
+mod disaster;
+#[cfg(feature = "all-tests")]
+mod early;
+#[cfg(feature = "all-tests")]
+mod fence;
+#[cfg(feature = "all-tests")]
+mod frameworks;
+#[cfg(feature = "all-tests")]
+mod import;
+#[cfg(feature = "all-tests")]
+mod interfaces;
+#[cfg(feature = "all-tests")]
+mod memory;
+#[cfg(feature = "all-tests")]
+mod metrics;
+#[cfg(feature = "all-tests")]
+mod moving;
+#[cfg(feature = "all-tests")]
+mod printed;
+#[cfg(feature = "all-tests")]
+mod released;
+#[cfg(feature = "all-tests")]
+mod remote;
+#[cfg(feature = "all-tests")]
+mod restart;
+#[cfg(feature = "all-tests")]
+mod rules;
+#[cfg(feature = "all-tests")]
+mod scale;
+#[cfg(feature = "all-tests")]
+mod scarcity;
+#[cfg(feature = "all-tests")]
+mod setup;
+#[cfg(feature = "all-tests")]
+mod stalls;
+#[cfg(feature = "all-tests")]
 mod tls;
+#[cfg(feature = "all-tests")]
 mod transfer;
+#[cfg(feature = "all-tests")]
 mod trunk;
+#[cfg(feature = "all-tests")]
 mod tubes;
+#[cfg(feature = "all-tests")]
 mod watching;

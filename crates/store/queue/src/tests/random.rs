@@ -512,7 +512,9 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     // Fixed, because some seeds miss the coverage that is required below.
     let seed = from_environment("BEANPOLE_SEED").unwrap_or(3_568_260_977_407_407_889);
     let ops = from_environment("BEANPOLE_OPS").unwrap_or(10_000);
-    println!("repeat with: BEANPOLE_SEED={seed} BEANPOLE_OPS={ops} cargo test --workspace --lib three_copies");
+    println!(
+        "repeat with: BEANPOLE_SEED={seed} BEANPOLE_OPS={ops} cargo test --workspace --lib three_copies"
+    );
 
     let mut world = World::new(seed);
     let mut ledger = Ledger::default();
