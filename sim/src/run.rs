@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use anyhow::{Context, Result, bail, ensure};
-use beanpole_chaos::history::{
-    self, Fault, FaultState, Head, Line, MemberSample, Phase, PhaseName,
-};
+use beanpole_chaos::history::{self, Fault, FaultState, Head, Line, Phase, PhaseName};
 use beanpole_chaos::workload::{self, Backlog, FILL_PARTS, Workload, WorkloadOptions, tube_names};
 use beanpole_protocol::admin::{Reply, Request};
+use beanpole_testbed::MemberSample;
 use futures_util::future::{join_all, try_join_all};
 use tokio::task::spawn_local;
 

@@ -53,12 +53,12 @@ fn clear_of_buried_jobs_spares_those_that_are_kicked_meanwhile() {
 }
 
 #[test]
-fn clear_spares_kicked_jobs_at_level_2_too() {
+fn clear_spares_kicked_jobs_in_data_of_format_2_too() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/format-2/kept.tar.gz");
     let archive = GzDecoder::new(File::open(archive).expect("the fixture exists"));
     tar::Archive::new(archive).unpack(home.path()).expect("the fixture is valid");
-    clear_while_kicking(&home.path().join("1/data"), 2);
+    clear_while_kicking(&home.path().join("1/data"), Level::FLOOR.0);
 }
 
 #[test]

@@ -391,7 +391,10 @@ mod tests {
         for time in times {
             let due = turns_due(queue, minute(time));
             for part in &due {
-                let Part::Scheduled { minute, .. } = part else { panic!("{part:?}") };
+                let (Part::Scheduled { minute, .. } | Part::ScheduledInZone { minute, .. }) = part
+                else {
+                    panic!("{part:?}")
+                };
                 turns.push(text(*minute));
             }
             apply(queue, due);

@@ -387,14 +387,14 @@ mod tests {
         assert_eq!(open(&disk, true).unwrap().identity().format, 2);
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
-            bytes[12] = 7;
+            bytes[12] = 8;
             let crc = head_crc(bytes);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();
-        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 7, known: 6 }));
+        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 8, known: 7 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 7, but this beanpole supports at most 6"), "{text}");
+        assert!(text.contains("format version 8, but this beanpole supports at most 7"), "{text}");
     }
 
     #[test]

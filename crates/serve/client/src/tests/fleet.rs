@@ -29,18 +29,18 @@ async fn client_with(options: Options) -> (Client, TcpListener) {
 
 /// Accepts the client as a member with this many trunks, and closes the connection when `is_done`.
 async fn serve_until(listener: &TcpListener, trunks: u32, is_done: impl Fn() -> bool) {
-    offer_until(listener, trunks, &Offer::default(), is_done).await;
+    offer_until(listener, trunks, false, is_done).await;
 }
 
 async fn offer_until(
     listener: &TcpListener,
     trunks: u32,
-    offer: &Offer,
+    refuses_puts: bool,
     is_done: impl Fn() -> bool,
 ) {
     let view = format!("1 {trunks}\r\n1 up -\r\n");
     let mut frames = BytesMut::from(&*format!("view {}\r\n{view}", view.len()));
-    offer.encode(&mut frames);
+    Offer { refuses_puts, accepts_notes: true, ..Offer::default() }.encode(&mut frames);
     let frames = String::from_utf8_lossy(&frames);
     let serve = async {
         let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
@@ -49,7 +49,8 @@ async fn offer_until(
             let line = lines.next_line().await.unwrap().expect("the client stays connected");
             let reply = match line.strip_prefix("ping ") {
                 Some(number) => format!("{frames}pong {number}\r\n"),
-                None => "TRUNK 1 1 65535\r\n".to_owned(),
+                None if line.starts_with("trunk ") => "TRUNK 1 1 65535\r\n".to_owned(),
+                None => continue,
             };
             writer.write_all(reply.as_bytes()).await.unwrap();
         }
@@ -94,11 +95,9 @@ async fn is_one_unhurried(other_refuses_puts: bool) -> bool {
             serve_until(&lost, FLEET, || are_connected() && client.fleet_size() == FLEET).await;
             timeout(UNHURRIED, lost.accept()).await.is_err()
         };
-        let mut offer = Offer::default();
-        offer.refuses_puts = other_refuses_puts;
         tokio::select! {
             is_unhurried = lose => is_unhurried,
-            () = offer_until(&other, FLEET, &offer, || false) => unreachable!(),
+            () = offer_until(&other, FLEET, other_refuses_puts, || false) => unreachable!(),
         }
     };
     let clients: JoinSet<_> = (0..20).map(|_| redial()).collect();

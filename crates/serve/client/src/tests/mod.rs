@@ -221,6 +221,9 @@ async fn a_session_whose_lease_has_run_out_ends() {
     let mut cluster = Cluster::start(1).await;
     let client = cluster.client();
     let session = client.session().await.expect("a member is there");
+    // A session that has done nothing yet would just be opened again.
+    session.put(0, 0, 1, "hello").await.expect("it is inserted");
+    session.reserve().await.expect("a job is there");
     let pending = session.request(Request::Command(Command::Reserve)).await;
     cluster.members[0].kill().await;
     cluster.state.lock().forget_sessions();
