@@ -31,8 +31,7 @@
 //! A process that belongs to no cluster yet has the id 0, and accepts only [`Purpose::Join`] to 0.
 //!
 //! Flag 2 says that the first 8 random bytes of a greeting are the same for the life of the process.
-//! They tell a member from its clone. The acceptor sets it only if the dialler has; releases before
-//! 0.3.0 ignore it.
+//! They tell a member from its clone. The acceptor sets it only if the dialler has.
 //!
 //! # Encryption
 //!

@@ -92,7 +92,7 @@ mod tests {
             let mut reports = Reports::default();
             let step = |(state, round): (char, u64)| {
                 let missing =
-                    (state != 'c').then(|| MemberView { id: 2, is_up: state == 'u', ip: None });
+                    (state != 'c').then_some(MemberView { id: 2, is_up: state == 'u', ip: None });
                 let ids = reports.unreached(missing.as_slice(), 1, Duration::from_secs(10 * round));
                 if ids == [2] { 'R' } else { '.' }
             };

@@ -155,7 +155,6 @@ fn described(note: &BackupNote) -> String {
              this member."
         ),
     };
-    let no_keys = "\nIt contains no keys. For a cluster from `cluster create`, they are included if both the member and \
-                   the command that makes the backup are 0.4.0 or later, and the member's key files are intact.";
+    let no_keys = "\nIt contains no keys. For a cluster from `cluster create`, they are included if the member's key files are intact.";
     writes + keys.as_deref().unwrap_or(no_keys)
 }
