@@ -33,8 +33,12 @@ fn a_remote_command_before_the_last_release_is_refused_with_the_upgrade_step() {
     }
     let clients = member.output(&format!("cluster clients {MEMBER}"));
     assert!(clients.contains("0.5.0"), "{clients}");
-    let reply = begin_backup(&nightly, &member, r#""client_version":"0.6.0","#);
-    assert!(reply.contains("is_confirmed"), "{reply}");
+    // A later release may begin with a request that this one does not know.
+    let unknown_first = "\"client_version\":\"0.8.0\",\"do\":\"unknown\"}\n{";
+    for field in [r#""client_version":"0.6.0","#, unknown_first] {
+        let reply = begin_backup(&nightly, &member, field);
+        assert!(reply.contains("is_confirmed"), "{reply}");
+    }
 }
 
 #[test]
@@ -97,7 +101,8 @@ fn begin_backup(host: &Machine, member: &Machine, version_field: &str) -> String
             beanpole_tls::Stream::from(tokio::net::TcpStream::connect(&address).await?);
         profile.tls.dial(&mut stream, &address).await?;
         let (mut stream, mut replies) = (BufReader::new(stream), String::new());
-        for line in [&profile.credentials.line()[..], request.as_bytes()] {
+        let lines = request.split_inclusive('\n').map(str::as_bytes);
+        for line in [&profile.credentials.line()[..]].into_iter().chain(lines) {
             stream.write_all(line).await?;
             stream.read_line(&mut replies).await?;
         }

@@ -12,6 +12,7 @@ mod hosts;
 mod level_tests;
 mod maintained_tests;
 mod missing_member_tests;
+mod old_program_tests;
 mod opening_tests;
 mod rotated_tests;
 

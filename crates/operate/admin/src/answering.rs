@@ -74,16 +74,17 @@ fn remove_fields(json: &mut serde_json::Value, names: &[&str]) {
 }
 
 async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) -> Reply {
-    let request = match decode_request(line) {
-        Ok(request) => request,
-        Err(error) => return Reply::refused(format!("invalid request: {error}")),
-    };
+    // Also from an unknown request, because a caller reports its version only once.
     let version = line
         .strip_prefix(VERSION_FIELD.as_bytes())
         .and_then(|rest| rest.split(|it| *it == b'"').next());
     if let Some(version) = version {
         administrator.note_version(&String::from_utf8_lossy(version));
     }
+    let request = match decode_request(line) {
+        Ok(request) => request,
+        Err(error) => return Reply::refused(format!("invalid request: {error}")),
+    };
     if request.properties().is_logged {
         tracing::info!(target: "beanpole", caller, request = %logged(&request), "admin request");
     }

@@ -158,7 +158,8 @@ fn text_of(bytes: &[u8]) -> Result<String, Fault> {
     decode(bytes).map_err(|error| match error {
         NotText::Utf16 => (1, "invalid UTF-16: save the file as UTF-8".to_owned()),
         NotText::Utf8(text) => {
-            let line = line_at(&text, text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0));
+            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            let line = line_at(valid, valid.len());
             (line, format!("{:?} is not UTF-8: save the file as UTF-8", line_shown(&text, line)))
         }
     })
@@ -224,6 +225,7 @@ mod tests {
             (b"port: 1", 1, "cannot parse \"port: 1\": "),
             (b"port = 1\n# f\xFCr", 2, "is not UTF-8: save the file as UTF-8"),
             (b"data_dir = '/srv/b\xFCcher'", 1, "data_dir = '/srv/b\u{FFFD}cher'"),
+            (b"# \xEF\xBF\xBD\n# f\xFCr", 2, "is not UTF-8"),
             (b"\xFF\xFEp", 1, "invalid UTF-16"),
             (b"port = 70000", 1, "invalid port \"70000\": the maximum is 65535"),
             (b"memory = 99999999999999999999", 1, "the maximum is 9223372036854775807"),

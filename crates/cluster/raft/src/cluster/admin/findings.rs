@@ -47,6 +47,8 @@ pub struct MemberHealth {
     pub run_failure: Option<String>,
     /// It serves no clients for lack of a quorum.
     pub lacks_quorum: bool,
+    /// Why the level keeps it from serving.
+    pub floor_obstacle: Option<String>,
     /// On the leader, the members that have lost acknowledged entries.
     pub rolled_back: Vec<u64>,
     /// Its damaged files. A member that cannot start reports these too, so `repair_state` describes them.
@@ -130,6 +132,7 @@ impl Cluster {
             checkpoint_obstacle: state.checkpoint_obstacle(),
             run_failure: state.run_failure(),
             lacks_quorum: self.phase() == PHASE_NO_MAJORITY,
+            floor_obstacle: self.floor_obstacle(),
             rolled_back: others.filter(|it| self.leads() && self.rollbacks.contains(*it)).collect(),
             damage: self.damage_problems().into_iter().collect(),
         }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{Refusal, until};
 use beanpole_coordination::roster::Members;
-use beanpole_coordination::versions::{OLDEST_VERSION, VERSION, known_by};
+use beanpole_coordination::versions::{FLOOR_FIX, VERSION, known_by};
 use beanpole_queue::Level;
 use beanpole_system::chain::Chain;
 
@@ -31,7 +31,7 @@ impl Cluster {
         }
         if !until(PATIENCE, || self.quorum_knows_floor()).await {
             tracing::error!(target: "beanpole", "{}", self.below_floor());
-            self.hand_over_any().await;
+            self.hand_over_to_older_voter().await;
             return false;
         }
         let Err(error) = self.mark_directory(Level::FLOOR).await else { return true };
@@ -49,12 +49,31 @@ impl Cluster {
         }
     }
 
-    /// Refuses to forward a change to a leader that may be too old to understand it. The directory is asked, because the
-    /// applied level is also low during a replay.
+    /// Whether a leader has begun to raise the level to the floor. Unlike the applied level, this holds during a replay too.
+    pub(super) fn is_marked_for_floor(&self) -> bool {
+        self.store.level() >= Level::FLOOR
+    }
+
+    /// Refuses to forward a change to a leader that may be too old to understand it.
     pub(in crate::cluster) fn require_floor(&self) -> Result<(), Refusal> {
-        match self.store.level() >= Level::FLOOR {
+        match self.is_marked_for_floor() {
             true => Ok(()),
             false => Err(Refusal::Request(self.below_floor())),
+        }
+    }
+
+    /// Why this member does not serve, if only the level keeps it from that.
+    pub(in crate::cluster) fn floor_obstacle(&self) -> Option<String> {
+        (self.replica.is_open() && self.level() < Level::FLOOR).then(|| self.level_too_low())
+    }
+
+    /// Another member of this version would only hand over again.
+    async fn hand_over_to_older_voter(&self) {
+        for voter in Vec::from_iter(self.raft.voter_ids()) {
+            let is_older = self.version_of(voter).is_some_and(|it| known_by(&it) < Level::NEWEST);
+            if is_older && self.hand_over(Some(voter)).await.is_ok() {
+                return;
+            }
         }
     }
 
@@ -68,13 +87,16 @@ impl Cluster {
         self.roster().voters.iter().all(has_quorum)
     }
 
-    fn below_floor(&self) -> String {
+    fn level_too_low(&self) -> String {
         format!(
-            "member {} cannot serve yet: the cluster is at level {}, but beanpole {VERSION} needs level {}. Upgrade the \
-             other members to {OLDEST_VERSION}, and then run \"beanpole cluster finish-upgrade\" on one of them",
+            "member {} cannot serve yet: the cluster is at level {}, but beanpole {VERSION} needs level {}",
             self.member(),
             self.level().0,
             Level::FLOOR.0
         )
+    }
+
+    fn below_floor(&self) -> String {
+        format!("{}. To continue, {FLOOR_FIX}", self.level_too_low())
     }
 }

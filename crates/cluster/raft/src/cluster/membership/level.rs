@@ -365,8 +365,7 @@ impl Cluster {
         if marked.expect("marking a directory does not panic")? {
             tracing::info!(
                 target: "beanpole",
-                "all members support level {}: older versions of beanpole can no longer use this \
-                 data directory",
+                "upgrading to level {}: older versions of beanpole can no longer use this data directory",
                 level.0
             );
         }
@@ -393,8 +392,10 @@ impl Cluster {
     /// Returns an error if `member` runs a version that is too old to read the log at the active
     /// level. `None` if it is not, or if its version is still unknown.
     pub(in crate::cluster) fn too_old(&self, member: u64) -> Option<TooOld> {
-        let version = self.failure_detector.version(member)?;
-        TooOld::check(|| format!("member {member}"), &version, self.level()).err()
+        // A refused member exits. Until this one begins to raise the level, the older ones have to carry the cluster.
+        let version =
+            self.failure_detector.version(member).filter(|_| self.is_marked_for_floor())?;
+        TooOld::check(|| format!("member {member}"), &version, self.level_of_new_entries()).err()
     }
 
     /// Checks the version of a joining node before it is assigned an id.

@@ -3,6 +3,7 @@
 use crate::operator::state::Operator;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::rollbacks::explanation;
+use beanpole_coordination::versions::FLOOR_FIX;
 use beanpole_protocol::admin::{Problem, ProblemKind};
 use beanpole_raft::MemberHealth;
 
@@ -34,6 +35,8 @@ impl Operator {
             let text = format!("member {member} has no quorum, so it serves no clients");
             problems.push(ProblemKind::NoQuorum.found(text, QUORUM_FIX));
         }
+        problems
+            .extend(health.floor_obstacle.map(|text| ProblemKind::OldLevel.found(text, FLOOR_FIX)));
         problems.extend(health.rolled_back.into_iter().map(|other| {
             ProblemKind::RolledBack.found(explanation(other), &self.setup.how_to_replace(other))
         }));
