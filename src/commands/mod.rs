@@ -106,6 +106,7 @@ fn invoke() -> Step {
     let words = order::in_order(std::env::args_os().skip(1).collect(), &Command::tree());
     let help = match Command::read(&words) {
         Some(Ok((command, typed))) => {
+            pasting::define_commands(Command::tree);
             pasting::remember_connection(&typed);
             return command.run(bug);
         }

@@ -1,11 +1,10 @@
 //! Finds the connection options that the commands in this process's messages need to reach the same cluster.
 
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use clap::ArgMatches;
 
-use super::Command;
 use super::connection::{tls_address, variable};
 use beanpole_system::shell::{self, Connection};
 
@@ -20,6 +19,14 @@ const FILES: [&str; 4] = ["token_file", "tls_ca", "tls_certificate", "tls_key"];
 
 /// A command with one of these already names its cluster, or asks none.
 const NAMING: [&str; 6] = ["-b", "--data-dir", "--config", "--server", "--profile", "--offline"];
+
+/// Makes the definition of all commands. It is passed in, because the commands use this module.
+static DEFINITION: OnceLock<fn() -> clap::Command> = OnceLock::new();
+
+/// Names the commands that messages can have. It must be called before a message is completed.
+pub(super) fn define_commands(definition: fn() -> clap::Command) {
+    DEFINITION.get_or_init(|| definition);
+}
 
 /// Passes on the options and the variables that name the cluster, with the precedence that they have in `connection`.
 /// A variable may have been set for this command alone.
@@ -74,7 +81,7 @@ fn remote(options: String) -> Connection {
 /// Whether the command takes the options for both a local and a remote cluster, and has none of them.
 fn lacks_cluster(words: &[&str]) -> bool {
     static TREE: LazyLock<clap::Command> = LazyLock::new(|| {
-        let mut tree = Command::tree();
+        let mut tree = DEFINITION.get().expect("the commands are defined before one runs")();
         // This passes the global options down to the subcommands.
         tree.build();
         tree
@@ -102,6 +109,7 @@ mod tests {
     /// `@` stands for the options of any cluster, and `%` for those of a local one.
     #[test]
     fn only_commands_for_this_cluster_get_its_options_and_only_once() {
+        define_commands(crate::commands::Command::tree);
         for marked in [
             "see `beanpole top@`, set `tokens`, and run `beanpole cluster rotate@` once",
             r#""beanpole cluster invite" on another member, and `beanpole join TOKEN` here"#,

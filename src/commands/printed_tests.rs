@@ -7,7 +7,7 @@ use std::path::Path;
 
 use clap::error::ErrorKind;
 
-use super::pasting::with_data_dir;
+use super::pasting::{define_commands, with_data_dir};
 use super::{Command, server};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -89,6 +89,7 @@ fn every_printed_command_parses_and_each_that_changes_something_has_a_decision()
 #[test]
 fn no_command_for_another_host_gets_the_options_of_this_one() {
     for (path, source) in sources() {
+        define_commands(super::Command::tree);
         let text = with_data_dir(&messages_in(&source), Path::new("HERE"));
         for rest in text.split("--data-dir HERE` ").skip(1) {
             let places = ["on a ", "on another", "on one of", "on that", "there"];
