@@ -412,8 +412,9 @@ pub(super) fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {
     let dir = profile_dir(name.as_ref())?;
     if !Profile::exists(&dir) {
         return Err(usage(&format!(
-            "there is no profile in {}: create it with `beanpole login`",
-            dir.display()
+            "there is no profile in {}: create it with `beanpole login TOKEN --profile {}`",
+            dir.display(),
+            beanpole_system::shell::word(name.to_string_lossy())
         )));
     }
     Ok(Profile::open(dir)?)

@@ -54,7 +54,7 @@ fn a_minority_that_was_upgraded_too_early_leaves_the_old_cluster_serving() {
             assert_eq!(cluster.status(member).expect("it runs").level, Some(5));
         }
         let problems = cluster.problems(upgraded[0]).expect("it answers");
-        assert!(problems.iter().any(|it| it.kind == "old-level"), "{}", cluster.logs());
+        assert!(problems.iter().any(|it| it.kind == "too-old"), "{}", cluster.logs());
     }
 }
 
@@ -82,6 +82,7 @@ fn an_old_agent_and_an_old_command_are_refused() {
     let cluster = cluster_of(1);
     let _agent = Agent::before(&older_program(), &[cluster.address(0)]).expect("it starts");
     wait_for_log(|| cluster.log(0), CLIENT_REFUSAL);
+    assert!(cluster.problems(0).expect("it answers").iter().any(|it| it.kind == "too-old"));
 
     let ((member, _server), operator) = (Machine::created(""), Machine::new());
     let token = member.invite(&format!("--admin ann {MEMBER}"));

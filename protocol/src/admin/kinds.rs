@@ -37,8 +37,8 @@ kinds! {
         Dns = "dns",
         /// A member has no quorum.
         NoQuorum = "no-quorum",
-        /// A member does not serve, because older members keep the cluster at a level that it does not support.
-        OldLevel = "old-level",
+        /// A client is refused for its release, or older members keep the cluster at a level at which another does not serve.
+        TooOld = "too-old",
         /// A member's data directory lacks entries that it had acknowledged.
         RolledBack = "rolled-back",
         /// Agents cannot connect to a member that serves.

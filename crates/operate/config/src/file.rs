@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_line_the_key_and_the_cause() {
-        let cases: [(&[u8], usize, &str); 20] = [
+        let cases: [(&[u8], usize, &str); 21] = [
             (b"\nmemory = 256M", 2, "write memory = \"256M\""),
             (b"listen = 127.0.0.1 # all", 1, "write listen = \"127.0.0.1\""),
             (b"data_dir = /srv/q", 1, "write data_dir = \"/srv/q\""),

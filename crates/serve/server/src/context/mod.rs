@@ -11,6 +11,7 @@ mod counters;
 mod facts;
 mod handshakes;
 mod lists;
+mod old_clients;
 mod polls;
 pub(crate) mod reads;
 mod recorder;

@@ -17,6 +17,7 @@ use super::counters::LocalCounters;
 use super::facts::MemberFacts;
 use super::handshakes::Handshakes;
 use super::lists::Lists;
+use super::old_clients::OldClients;
 use super::reads::ReadContext;
 use super::recorder::Recorder;
 use super::slices::Slices;
@@ -37,7 +38,6 @@ use beanpole_raft::{
 };
 use beanpole_system::memory::Memory;
 use beanpole_system::periodic;
-use beanpole_system::throttle::Throttle;
 
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
 /// memory, and refuses puts until enough is free.
@@ -81,8 +81,7 @@ pub(crate) struct ServerContext {
     pub(crate) clients: Clients,
     /// What trunks are told about the cluster.
     pub(crate) views: Views,
-    /// Limits the log messages about clients that are too old, which reconnect all the time.
-    pub(crate) old_client_log: Throttle,
+    pub(crate) old_clients: OldClients,
     /// The hosts that have connected.
     pub(crate) contacts: Contacts,
     /// Finished jobs and graphs.
@@ -128,7 +127,7 @@ impl ServerContext {
             state: opened.state(),
             local: LocalCounters::new(),
             views: Views::default(),
-            old_client_log: Throttle::default(),
+            old_clients: OldClients::default(),
             contacts: Contacts::default(),
             recorder,
             draining: AtomicBool::new(false),

@@ -184,12 +184,8 @@ impl Trunk {
     }
 
     fn log_breach(&self, breach: &Breach) -> End {
-        // The client's release cannot show the reason, so its operator has to find it here.
-        if matches!(breach, Breach::TooOld(_))
-            && let Some(suppressed) = self.server().old_client_log.due()
-        {
-            let client = self.transport.peer();
-            tracing::error!(target: "beanpole", client, suppressed, "refused an agent or a Rust client: {breach}");
+        if matches!(breach, Breach::TooOld(_)) {
+            self.server().old_clients.note_refusal(self.transport.peer(), self.server().uptime());
         }
         tracing::debug!(connection = self.transport.number().0, %breach, "a trunk is closed");
         End::Broken

@@ -35,6 +35,7 @@ impl Operator {
             .chain(self.schedule_problem(member))
             .chain(self.crash_loop_problem(member))
             .chain(self.key_files_problem(member))
+            .chain(self.old_client_problem(member))
             .chain(self.health_problems(member))
             .collect();
         Findings {
@@ -99,6 +100,15 @@ impl Operator {
     fn generation_problem(&self, member: u64) -> Option<Problem> {
         let text = || format!("member {member} has found that {SUPERSEDED}");
         self.is_superseded().then(|| ProblemKind::Superseded.found(text(), &self.superseded_fix()))
+    }
+
+    fn old_client_problem(&self, member: u64) -> Option<Problem> {
+        let client = self.server.old_clients.recent(self.server.uptime())?;
+        let text = format!(
+            "member {member} refuses the agent or Rust client at {client}, whose release is too old"
+        );
+        let fix = "upgrade beanpole on that host. `beanpole cluster clients` shows the version of each client";
+        Some(ProblemKind::TooOld.found(text, fix))
     }
 
     fn reload_problem(&self, member: u64) -> Option<Problem> {

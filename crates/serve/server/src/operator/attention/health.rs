@@ -36,7 +36,7 @@ impl Operator {
             problems.push(ProblemKind::NoQuorum.found(text, QUORUM_FIX));
         }
         problems
-            .extend(health.floor_obstacle.map(|text| ProblemKind::OldLevel.found(text, FLOOR_FIX)));
+            .extend(health.floor_obstacle.map(|text| ProblemKind::TooOld.found(text, FLOOR_FIX)));
         problems.extend(health.rolled_back.into_iter().map(|other| {
             ProblemKind::RolledBack.found(explanation(other), &self.setup.how_to_replace(other))
         }));
