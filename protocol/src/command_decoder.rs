@@ -3,6 +3,9 @@
 //! This file splits the input into lines and bodies; `command_line` reads the lines. Two faults of
 //! beanstalkd are not copied: here a CR without LF does not hide the end of a line, and a line that is
 //! too long ends at its own CR LF.
+//!
+//! beanstalkd also refuses the head of an HTTP request line by line, and then runs its body. So a web page
+//! or the URL of a webhook can send commands to a port on loopback. Here the request line means `quit`.
 
 use std::io;
 
@@ -12,13 +15,17 @@ use tokio_util::codec::Decoder;
 use crate::body::{IncomingBody, MissingCrlf};
 use crate::command_line::{self, CommandLine, PutLine};
 use crate::commands::Command;
-use crate::line::{CRLF, LINE_BYTES_MAX, LineScanner, Scan, discard_line};
+use crate::line::{CRLF, LineScanner, Scan, skip_to_tail};
 use crate::request::{Refusal, Request};
+
+/// The length of the end of an HTTP request line, bytes without CR LF.
+const HTTP_VERSION_BYTES: usize = " HTTP/1.1".len();
 
 /// Reads the requests of one connection, in whatever pieces they arrive.
 ///
 /// It never fails: input that is no command becomes [`Request::Refused`], and reading continues where
-/// beanstalkd would. No byte is searched twice for the end of a line.
+/// beanstalkd would. The time that it takes is linear in the input. If the connection begins with an
+/// HTTP request, its first request is [`Command::Quit`].
 ///
 /// Between calls, the input buffer keeps the beginning of something unfinished. The caller may only
 /// append to it.
@@ -26,6 +33,8 @@ use crate::request::{Refusal, Request};
 pub struct CommandDecoder {
     job_size_max: u32,
     state: State,
+    /// No request has been read yet. A later line that looks like HTTP may be the body of a malformed put.
+    is_first: bool,
 }
 
 #[derive(Debug)]
@@ -45,7 +54,7 @@ impl CommandDecoder {
     /// A decoder at the start of a connection that accepts bodies of 0 to `job_size_max` bytes.
     #[must_use]
     pub fn new(job_size_max: u32) -> Self {
-        Self { job_size_max, state: State::start() }
+        Self { job_size_max, state: State::start(), is_first: true }
     }
 
     /// Changes the limit for the puts whose line has not been read yet.
@@ -59,7 +68,7 @@ impl CommandDecoder {
             match &mut self.state {
                 State::Line(scanner) => match scanner.scan(input) {
                     Scan::Incomplete => return None,
-                    Scan::TooLong => self.start_skipping_line(input),
+                    Scan::TooLong => self.state = State::SkippingLine,
                     Scan::Line(length) => match self.read_line(length, input) {
                         Some(request) => return Some(request),
                         None => continue,
@@ -75,9 +84,11 @@ impl CommandDecoder {
                     return Some(self.finish(request));
                 }
                 State::SkippingLine => {
-                    discard_line(input)?;
-                    let refusal = Refusal::BadFormat { counts: None };
-                    return Some(self.finish(Request::Refused(refusal)));
+                    let length = skip_to_tail(input, HTTP_VERSION_BYTES)?;
+                    let request =
+                        self.refuse_line(&input[..length], Refusal::BadFormat { counts: None });
+                    input.advance(length + CRLF.len());
+                    return Some(self.finish(request));
                 }
             }
         }
@@ -110,11 +121,14 @@ impl CommandDecoder {
 
     /// Takes a line. Returns `None` if a body has to come first.
     fn read_line(&mut self, length: usize, input: &mut BytesMut) -> Option<Request> {
-        let line = command_line::parse(&input[..length], self.job_size_max);
+        let line = command_line::parse(&input[..length], self.job_size_max)
+            .map_err(|refusal| self.refuse_line(&input[..length], refusal));
         input.advance(length + CRLF.len());
         match line {
-            Ok(CommandLine::Command(command)) => return Some(Request::Command(command)),
-            Err(refusal) => return Some(Request::Refused(refusal)),
+            Ok(CommandLine::Command(command)) => {
+                return Some(self.finish(Request::Command(command)));
+            }
+            Err(request) => return Some(self.finish(request)),
             Ok(CommandLine::Put(line)) => {
                 self.state = State::Body(line, IncomingBody::new(line.size_bytes));
             }
@@ -126,14 +140,22 @@ impl CommandDecoder {
         None
     }
 
-    fn start_skipping_line(&mut self, input: &mut BytesMut) {
-        // The last byte stays: it may be the CR that ends the line.
-        input.advance(LINE_BYTES_MAX - 1);
-        self.state = State::SkippingLine;
+    /// The request for a line that is no command, and ends with `tail`. Only the version identifies an HTTP
+    /// request, because its sender chooses the method and the length of the URL.
+    fn refuse_line(&self, tail: &[u8], refusal: Refusal) -> Request {
+        match tail.last_chunk::<HTTP_VERSION_BYTES>() {
+            Some([b' ', b'H', b'T', b'T', b'P', b'/', b'0'..=b'9', b'.', b'0'..=b'9'])
+                if self.is_first =>
+            {
+                Request::Command(Command::Quit)
+            }
+            _ => Request::Refused(refusal),
+        }
     }
 
     fn finish(&mut self, request: Request) -> Request {
         self.state = State::start();
+        self.is_first = false;
         request
     }
 }

@@ -58,14 +58,13 @@ impl LineScanner {
     }
 }
 
-/// Drops `input` up to and including the next CR LF. Returns `None` if there is none yet; a CR at the
-/// very end stays then, because its LF may follow.
-pub(crate) fn discard_line(input: &mut BytesMut) -> Option<()> {
-    if let Some(end) = memmem::find(input, CRLF) {
-        input.advance(end + CRLF.len());
-        return Some(());
+/// Drops a line as it arrives, except for at least its last `tail_bytes`. Returns the length of what is
+/// left of it, without CR LF, or `None` if its end has not arrived yet.
+pub(crate) fn skip_to_tail(input: &mut BytesMut, tail_bytes: usize) -> Option<usize> {
+    let length = memmem::find(input, CRLF);
+    if length.is_none() {
+        // One more byte stays, because the last may be the CR that ends the line.
+        input.advance(input.len().saturating_sub(tail_bytes + 1));
     }
-    let kept = usize::from(input.ends_with(b"\r"));
-    input.advance(input.len() - kept);
-    None
+    length
 }

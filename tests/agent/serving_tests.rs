@@ -35,6 +35,22 @@ fn an_agent_answers_like_a_server() {
 }
 
 #[test]
+fn an_agent_closes_an_http_request_before_its_body() {
+    let cluster = cluster_of(1);
+    let agent = agent_before(&cluster);
+    for url in [String::new(), "u".repeat(1000)] {
+        let mut browser = agent.client();
+        let request =
+            format!("POST /{url} HTTP/1.1\r\nHost: localhost\r\n\r\nput 0 0 9 1\r\nx\r\n");
+        browser.send(request.as_bytes()).expect("it reads");
+        assert!(browser.is_closed_within(Duration::from_secs(5)));
+    }
+    let mut client = agent.client();
+    client.expect("use HTTP/1.1", "USING HTTP/1.1");
+    assert_eq!(client.put("0 0 60", b"GET / HTTP/1.1").expect("a reply"), "INSERTED 1");
+}
+
+#[test]
 fn reserved_jobs_are_ready_when_their_library_leaves() {
     let cluster = cluster_of(3);
     let agent = agent_before(&cluster);

@@ -9,7 +9,7 @@ use tokio_util::codec::Decoder;
 use super::*;
 use crate::BODY_BUFFERED_BYTES_MAX;
 use crate::samples::{any_command, any_pieces, feed};
-use crate::{CommandName, TUBE_NAME_LENGTH_MAX};
+use crate::{CommandName, LINE_BYTES_MAX, TUBE_NAME_LENGTH_MAX};
 
 const JOB_SIZE_MAX: u32 = 65535;
 const BAD: &str = "BAD_FORMAT";
@@ -48,6 +48,20 @@ fn a_line_of_224_bytes_is_read_and_a_longer_one_gets_one_bad_format() {
     }
     assert_requests(&format!("{}\r\nstats\r\n", "z".repeat(222)), &[UNKNOWN, "stats"]);
     assert_requests(&"z".repeat(1000), &[]);
+}
+
+#[test]
+fn an_http_request_line_of_any_length_means_quit_in_any_pieces() {
+    let commands = CommandName::ALL.iter().flat_map(|it| [format!("{it}"), format!("{it}1")]);
+    for method in commands.chain(["POST".into(), "M-SEARCH".into(), "M".repeat(300)]) {
+        for length in (180..LINE_BYTES_MAX).chain([0, 20_000]) {
+            let line = format!("{method} /{} HTTP/1.1\r\n", "u".repeat(length));
+            for piece in [1, 7, LINE_BYTES_MAX, line.len()] {
+                let decoded = decode(line.as_bytes(), &[piece], JOB_SIZE_MAX);
+                assert_eq!(decoded, [Request::Command(Command::Quit)], "{method} {length} {piece}");
+            }
+        }
+    }
 }
 
 #[test]
