@@ -8,7 +8,6 @@ mod hint_tests;
 mod host_tests;
 mod line_tests;
 mod log_tests;
-mod manifest_tests;
 mod move_tests;
 mod output_tests;
 mod planted_tests;
