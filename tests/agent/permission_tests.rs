@@ -20,6 +20,21 @@ fn an_agent_logs_the_permission_that_a_refused_command_lacks() {
 }
 
 #[test]
+fn an_agent_tells_a_forbidden_peek_from_an_empty_tube() {
+    let (member, _server) = Machine::created("");
+    let host = joined(&member.invite("--agent app --allow put=* look=empty"));
+    let mut client = host.client();
+    for (tube, state) in [("empty", "ready"), ("a", "ready"), ("b", "delayed"), ("c", "buried")] {
+        client.expect(&format!("use {tube}"), &format!("USING {tube}"));
+        client.expect(&format!("peek-{state}"), "NOT_FOUND");
+    }
+    for tube in ["a", "b", "c"] {
+        host.wait_for_log(&format!("the token app lacks the permission look={tube}."));
+    }
+    assert!(!host.machine.log().contains("permission look=empty"));
+}
+
+#[test]
 fn permissions_change_in_place_and_close_only_the_workers_that_lose_them() {
     let (member, _server) = Machine::created("");
     let host = joined(&member.invite("--agent app --allow put=mail work=mail"));

@@ -36,6 +36,8 @@ pub struct Offer {
     pub workable: Vec<TubePattern>,
     /// It understands a [`Note`](super::Note).
     pub accepts_notes: bool,
+    /// All tubes that the client may look at. It is `None` if the member has not said so, or restricts no client.
+    pub lookable: Option<Vec<TubePattern>>,
 }
 
 impl Offer {
@@ -57,6 +59,12 @@ impl Offer {
         self.workable.iter().any(|pattern| pattern.matches("default"))
     }
 
+    /// Whether a peek at this tube is certain to be refused. Its reply, `NOT_FOUND`, does not show that.
+    #[must_use]
+    pub fn forbids_look(&self, tube: &TubeName) -> bool {
+        self.lookable.as_ref().is_some_and(|all| !all.iter().any(|it| it.matches(tube.as_str())))
+    }
+
     /// Appends the frame to `output`.
     pub fn encode(&self, output: &mut BytesMut) {
         let epoch = self.epoch.map_or("-".to_owned(), |epoch| epoch.to_string());
@@ -66,8 +74,13 @@ impl Offer {
             payload += "notes\r\n";
         }
         let workable = self.workable.iter().map(|pattern| ("work", pattern));
-        for (word, pattern) in workable.chain(self.usable.iter().map(|pattern| ("use", pattern))) {
-            let line = format!("{word} {}\r\n", pattern.as_str());
+        let patterns = workable.chain(self.usable.iter().map(|pattern| ("use", pattern)));
+        let lines = patterns.map(|(word, pattern)| format!("{word} {}\r\n", pattern.as_str()));
+        // These share one line, because a part of them would forbid too much.
+        let look = self.lookable.as_ref().map(|all| {
+            all.iter().fold("look".to_owned(), |line, it| line + " " + it.as_str()) + "\r\n"
+        });
+        for line in lines.chain(look) {
             if payload.len() + line.len() <= OFFER_BYTES_MAX {
                 payload += &line;
             }
@@ -93,6 +106,10 @@ impl Offer {
                 "work" => &mut offer.workable,
                 "notes" => {
                     offer.accepts_notes = true;
+                    continue;
+                }
+                "look" => {
+                    offer.lookable = words.map(|word| TubePattern::new(word).ok()).collect();
                     continue;
                 }
                 _ => continue,
@@ -139,6 +156,24 @@ mod tests {
         Offer { usable, ..Offer::default() }.encode(&mut bytes);
         let Ok(Some(Incoming::Offer(offer))) = read(&bytes) else { panic!("no offer") };
         assert_eq!((offer.usable.len(), offer.epoch), (19, None));
+    }
+
+    #[test]
+    fn only_a_complete_list_forbids_a_look() {
+        let mail = TubePattern::new("mail.*").unwrap();
+        let tubes = ["mail.de", "default"].map(|it| TubeName::new(it.as_bytes()).unwrap());
+        for (count, expected) in [
+            (None, [false, false]),
+            (Some(0), [true, true]),
+            (Some(2), [false, true]),
+            (Some(OFFER_BYTES_MAX), [false, false]),
+        ] {
+            let lookable = count.map(|count| vec![mail.clone(); count]);
+            let mut bytes = BytesMut::new();
+            Offer { lookable, ..Offer::default() }.encode(&mut bytes);
+            let Ok(Some(Incoming::Offer(offer))) = read(&bytes) else { panic!("no offer") };
+            assert_eq!(tubes.each_ref().map(|it| offer.forbids_look(it)), expected, "{count:?}");
+        }
     }
 
     #[test]

@@ -78,6 +78,7 @@ impl<'a> Account<'a> {
             is_failing_fast: client.is_failing_fast(),
             is_draining: *phase.borrow() != Phase::Serving,
             has_withdrawn_put: self.has_withdrawn_put,
+            lacks_look: client.lacks_look(&self.used),
         };
         let Some(reason) = Reason::of(request, reply, circumstances) else { return };
         refusal_log.explain(client, reason, request, &self.used);

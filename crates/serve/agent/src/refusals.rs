@@ -19,12 +19,14 @@ pub(super) enum Reason {
     NotHeld,
 }
 
-/// What tells the agent's own refusals from the same replies of a member.
+/// What tells the agent's own refusals from the same replies of a member, and a forbidden peek from an empty tube.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Circumstances {
     pub(super) is_failing_fast: bool,
     pub(super) is_draining: bool,
     pub(super) has_withdrawn_put: bool,
+    /// The agent may not look at the tube that the connection uses.
+    pub(super) lacks_look: bool,
 }
 
 pub(super) fn command_name(request: &Request) -> Option<CommandName> {
@@ -41,7 +43,9 @@ impl Reason {
         reply: &[u8],
         now: impl Fn() -> Circumstances,
     ) -> Option<Self> {
-        use CommandName::{Bury, Delete, Put, Release, ReserveJob, Touch};
+        use CommandName::{
+            Bury, Delete, PeekBuried, PeekDelayed, PeekReady, Put, Release, ReserveJob, Touch,
+        };
         let is_malformed =
             matches!(request, Request::Refused(_) | Request::Command(Command::Trunk { .. }));
         Some(match (reply.strip_suffix(b"\r\n")?, command_name(request)) {
@@ -57,6 +61,9 @@ impl Reason {
             (b"OUT_OF_MEMORY", _) => Self::Limit,
             (b"KEY_IN_USE", _) => Self::KeyInUse,
             (b"UNKNOWN_COMMAND", _) => Self::Permission,
+            (b"NOT_FOUND", Some(PeekReady | PeekDelayed | PeekBuried)) if now().lacks_look => {
+                Self::Permission
+            }
             (b"NOT_FOUND", Some(Delete | Release | Bury | Touch)) => Self::NotHeld,
             _ => return None,
         })
@@ -126,9 +133,12 @@ mod tests {
         let failing = Circumstances { is_failing_fast: true, ..calm };
         let draining = Circumstances { is_draining: true, ..calm };
         let withdrawn = Circumstances { has_withdrawn_put: true, ..calm };
+        let blind = Circumstances { lacks_look: true, ..calm };
         for (command, reply, now, expected, is_own) in [
             (put, "INSERTED 1", failing, None, false),
             ("peek 1", "NOT_FOUND", calm, None, false),
+            ("peek-ready", "NOT_FOUND", calm, None, false),
+            ("peek-ready", "NOT_FOUND", blind, Some(Reason::Permission), false),
             ("reserve", "TIMED_OUT", draining, None, false),
             ("put 0 0 1 2\r\nxx", "JOB_TOO_BIG", calm, Some(Reason::JobSize), true),
             (put, "JOB_TOO_BIG", calm, Some(Reason::JobSize), true),

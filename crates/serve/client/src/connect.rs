@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use beanpole_protocol::TubeName;
+
 use super::error::{ClientError, End};
 use super::members::Tasks;
 use super::options::{Options, OptionsError};
@@ -152,6 +154,14 @@ impl Client {
     pub fn largest_job_size(&self) -> Option<u32> {
         let roster = self.0.members.roster.lock();
         roster.trunks.iter().filter(|it| !it.is_silent()).map(|it| it.job_size_max()).max()
+    }
+
+    /// Whether an answering member has said that the client lacks the permission `look` for this tube. A change of
+    /// the permissions shows after the next keepalive.
+    #[must_use]
+    pub fn lacks_look(&self, tube: &TubeName) -> bool {
+        let roster = self.0.members.roster.lock();
+        roster.trunks.iter().any(|it| !it.is_silent() && it.offer().forbids_look(tube))
     }
 
     /// The number of this client's sessions on each member, in the order of [`Self::members`].

@@ -160,9 +160,10 @@ impl Authorizer {
         Self::new(Arc::clone(&self.access))
     }
 
-    /// Limits an offer to the tubes that the client may use and work on.
+    /// Limits an offer to the tubes that the client may use, work on and look at.
     pub(super) fn restrict_offer(&self, offer: &mut Offer) {
         (offer.usable, offer.workable) = (self.access.patterns(ALL), self.access.patterns(WORK));
+        offer.lookable = Some(self.access.patterns(&[Right::Look]));
     }
 
     /// Records that the session is new, so that a put into `default` needs no read index.
