@@ -4,13 +4,14 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
+use beanpole_testbed::clock_of_yesterday;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 
-use super::scene::{Scene, raised};
+use super::scene::{Scene, listed, raised};
 use crate::metrics::{get, member_port};
 use crate::support::{
     Client, Cluster, ClusterOptions, MEMBER, Machine, PATIENCE, cluster_options, left_out,
-    wait_until,
+    wait_for_log, wait_until,
 };
 
 const RESTART: &str = "--config beanpole/member/config.toml";
@@ -186,4 +187,66 @@ fn cron_learns_of_a_worker_that_hangs_in_its_job() {
     assert!(member.run("cluster status --fail-on advice").stdout.contains("after their TTR"));
     worker.expect("delete 1", "DELETED");
     until(member.port + 80, "overdue", false);
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn cron_learns_of_puts_that_are_refused_for_a_minute_but_not_of_a_burst() {
+    let servers = [(); 3].map(|()| Machine::created(""));
+    let [(full, _), (draining, process), (healthy, _)] = &servers;
+    let check = |member: &Machine| member.run("cluster status --fail-on problem");
+    let [mut producer, _] = [full, healthy].map(|member| {
+        member.output("tube set default max_jobs=1");
+        let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
+        client.put("0 0 60", b"x").unwrap();
+        (0..10).for_each(|_| assert_eq!(client.put("0 0 60", b"x").unwrap(), "OUT_OF_MEMORY"));
+        client
+    });
+    process.signal(Signal::USR1).unwrap();
+    assert!(servers.iter().all(|(member, _)| check(member).code == Some(0)));
+    for (member, reason) in [(full, "max_jobs"), (draining, "draining")] {
+        wait_until(reason, 4 * PATIENCE, || {
+            sleep(Duration::from_secs(1));
+            producer.put("0 0 60", b"x").unwrap();
+            check(member).code == Some(1)
+        });
+        let summary =
+            format!("(puts-refused): member 1 has refused puts for over a minute: {reason}\n");
+        assert!(check(member).stdout.contains(&summary), "{:?}", check(member));
+    }
+    assert_eq!(check(healthy).code, Some(0));
+}
+
+#[test]
+fn only_a_backup_that_ran_daily_is_a_problem_when_it_stops() {
+    let Some((_, library)) = clock_of_yesterday().into_iter().next() else {
+        return left_out("backups of earlier days: libfaketime is not installed");
+    };
+    for (days_ago, has_stopped) in [([9, 2, 2], false), ([9, 8, 2], true)] {
+        let host = Machine::new();
+        let start = |days: u32| {
+            let mut command = host.command("-l 127.0.0.1 -p 0 -b data");
+            command.env("LD_PRELOAD", &library).env("FAKETIME", format!("-{days}d"));
+            let server = host.spawn(command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1"));
+            wait_for_log(|| host.log(), "ready, listening");
+            server
+        };
+        for (number, days) in days_ago.iter().enumerate() {
+            let mut server = start(*days);
+            host.output(&format!("backup --to copy-{number} -b data"));
+            server.signal(Signal::TERM).unwrap();
+            server.wait_for_end(PATIENCE).unwrap();
+        }
+        let _server = start(0);
+        let status = host.json("cluster status -b data");
+        assert_eq!(listed(&status).contains("backup-stopped"), has_stopped, "{days_ago:?}");
+        let check = "cluster status --fail-on problem -b data";
+        let ended = host.run(check);
+        assert_eq!(ended.code, Some(has_stopped.into()), "{ended:?}");
+        host.output("cluster dismiss backup -b data");
+        host.output(check);
+        host.output("cluster dismiss backup --undo -b data");
+        host.output("backup --to now -b data");
+        host.output(check);
+    }
 }

@@ -75,6 +75,10 @@ kinds! {
         CrashLoop = "crash-loop",
         /// A backup has found that a member's key files are missing.
         KeyFiles = "key-files",
+        /// A member has refused puts for a minute.
+        PutsRefused = "puts-refused",
+        /// The daily backups have stopped.
+        BackupStopped = "backup-stopped",
     }
 }
 

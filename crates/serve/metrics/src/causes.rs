@@ -14,9 +14,12 @@ use parking_lot::Mutex;
 /// How long a cause is reported after its last refusal.
 const RECENT: Duration = Duration::from_hours(1);
 
-/// An invited host needs an operator once it has been refused for this long, without a pause of that length. One that can
-/// join again by itself does so sooner.
-const LOCKOUT: Duration = Duration::from_secs(60);
+/// Refusals need an operator once they have gone on for this long. A failover, a burst at a limit and a host that can join
+/// again by itself all end sooner.
+pub const REFUSALS_LASTING: Duration = Duration::from_secs(60);
+
+/// A streak of refusals ends after this long without one. It spans the pauses of a producer that runs every minute.
+const STREAK_PAUSE: Duration = Duration::from_secs(75);
 
 /// Why a client is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,20 +94,33 @@ pub struct RefusalCounters {
     clock: SystemClock,
     /// In the order of [`CAUSES`].
     tallies: [Mutex<Tally>; CAUSES.len()],
-    lockout: Mutex<Option<Lockout>>,
+    /// The refusals of invited hosts.
+    lockout: Mutex<Streak>,
 }
 
-/// The boot times of the first and the last refusal of invited hosts, without a long pause between.
-#[derive(Clone, Copy, Debug)]
-struct Lockout {
-    first_at: Duration,
-    last_at: Duration,
+/// The boot times of the first and the last of some refusals, without a long pause between.
+#[derive(Debug, Default)]
+struct Streak(Option<(Duration, Duration)>);
+
+impl Streak {
+    fn add(&mut self, now: Duration) {
+        self.0 = Some((self.ongoing(now).map_or(now, |(first, _)| first), now));
+    }
+
+    fn has_lasted(&self, now: Duration) -> bool {
+        self.ongoing(now).is_some_and(|(first, last)| last >= first + REFUSALS_LASTING)
+    }
+
+    fn ongoing(&self, now: Duration) -> Option<(Duration, Duration)> {
+        self.0.filter(|(_, last)| now < *last + STREAK_PAUSE)
+    }
 }
 
 #[derive(Debug, Default)]
 struct Tally {
     total: u64,
     puts: u64,
+    put_streak: Streak,
     /// Boot time of the last refusal, in nanoseconds.
     last_at: u64,
     /// The same for the last one that needs an operator.
@@ -133,10 +149,8 @@ impl RefusalCounters {
     pub fn note_locked_out_host(&self) {
         let now_nanos = self.clock.boot_nanos();
         let (now, mut lockout) = (Duration::from_nanos(now_nanos), self.lockout.lock());
-        let continued = lockout.filter(|it| now < it.last_at + LOCKOUT);
-        let first_at = continued.map_or(now, |it| it.first_at);
-        *lockout = Some(Lockout { first_at, last_at: now });
-        if now >= first_at + LOCKOUT {
+        lockout.add(now);
+        if lockout.has_lasted(now) {
             self.tallies[Cause::Authentication as usize].lock().last_serious_at = Some(now_nanos);
         }
     }
@@ -156,6 +170,11 @@ impl RefusalCounters {
         tally.puts = tally.puts.saturating_add(puts.into());
         tally.last_tube = None;
         tally.last_at = self.clock.boot_nanos();
+        // A key is in use only because its job was accepted.
+        if puts > 0 && cause != Cause::KeyInUse {
+            let now = Duration::from_nanos(tally.last_at);
+            tally.put_streak.add(now);
+        }
         if cause.needs_attention(puts > 0) {
             tally.last_serious_at = Some(tally.last_at);
         }
@@ -221,6 +240,13 @@ impl RefusalCounters {
         causes.map(|((_, label, _), _)| (*label).to_owned()).collect()
     }
 
+    /// The labels of the causes that have been refusing puts for [`REFUSALS_LASTING`].
+    pub fn lasting_for_puts(&self) -> impl Iterator<Item = &'static str> {
+        let now = Duration::from_nanos(self.clock.boot_nanos());
+        let causes = CAUSES.iter().zip(&self.tallies);
+        causes.filter(move |(_, it)| it.lock().put_streak.has_lasted(now)).map(|(it, _)| it.1)
+    }
+
     /// The causes of the last hour.
     pub fn recent(&self) -> Vec<RecentRefusals> {
         let now = self.clock.boot_nanos();
@@ -247,3 +273,29 @@ const _: () = {
         at += 1;
     }
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_refusals_that_go_on_for_a_minute_have_lasted() {
+        for (refusals, now, expected) in [
+            (&[][..], 100, false),
+            (&[0], 70, false),
+            (&[0, 30, 59], 70, false),
+            (&[0, 30, 60], 60, true),
+            (&[0, 61, 122], 196, true),
+            (&[0, 61, 122], 197, false),
+            (&[0, 60, 135, 140], 140, false),
+        ] {
+            let mut streak = Streak::default();
+            refusals.iter().for_each(|at| streak.add(Duration::from_secs(*at)));
+            assert_eq!(
+                streak.has_lasted(Duration::from_secs(now)),
+                expected,
+                "{refusals:?}, {now}"
+            );
+        }
+    }
+}

@@ -65,7 +65,7 @@ impl Refusals {
 
 impl Spell {
     /// The time from the first refusal to the last.
-    pub(super) fn duration(&self) -> Duration {
+    pub(crate) fn duration(&self) -> Duration {
         self.last.saturating_sub(self.began)
     }
 }

@@ -14,6 +14,8 @@ use beanpole_system::task;
 
 /// The CA at the time of the last backup. The key of a dismissal is the kind of its advice.
 pub(super) const BACKED_UP: &str = "backed-up";
+/// The Unix time at which the daily backups began, or may have begun.
+pub(super) const BACKUPS_BEGAN: &str = "backups-began";
 /// The number of members that had been removed when the last rotation began.
 pub(super) const ROTATED: &str = "rotated";
 
@@ -67,8 +69,10 @@ impl Notes {
     pub(super) async fn merge(&self, mut others: SetupNotes) {
         {
             let mut own = self.notes.lock();
-            let is_known =
-                |key: &str| AdviceKind::NAMES.contains(&key) || [BACKED_UP, ROTATED].contains(&key);
+            let is_known = |key: &str| {
+                AdviceKind::NAMES.contains(&key)
+                    || [BACKED_UP, BACKUPS_BEGAN, ROTATED].contains(&key)
+            };
             others.retain(|key, note| {
                 is_known(key) && note.1.len() <= VALUE_BYTES_MAX && own.get(key) < Some(note)
             });

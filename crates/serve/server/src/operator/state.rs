@@ -34,6 +34,8 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 pub(super) struct Survey {
     pub(super) has_neglected_tube: bool,
     pub(super) has_overdue_jobs: bool,
+    /// This member has been in drain mode for a minute.
+    pub(super) keeps_draining: bool,
     /// A backup has missed them, and they are not back yet.
     pub(super) lacks_key_files: bool,
     /// A time zone that a schedule names, and this member does not know.

@@ -1,13 +1,14 @@
 //! What a member finds out about itself. It must not wait for anything, nor name a tube, because
 //! every operator and monitor may read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::operator::access::recovery::SUPERSEDED;
 use crate::operator::access::rotation::UNFINISHED_FIX;
 use crate::operator::state::Operator;
 use crate::settings::Settings;
+use beanpole_metrics::REFUSALS_LASTING;
 use beanpole_protocol::admin::{AdviceKind, Findings, Problem, ProblemKind};
 use beanpole_protocol::format_seconds;
 use beanpole_tls::Clients;
@@ -37,6 +38,7 @@ impl Operator {
             .chain(self.key_files_problem(member))
             .chain(self.old_client_problem(member))
             .chain(self.health_problems(member))
+            .chain(self.refused_puts_problem(member))
             .collect();
         Findings {
             settings: self.settings.clone(),
@@ -133,6 +135,19 @@ impl Operator {
         let text = format!("the {memory} of member {member} is full, so it refuses puts");
         let fix = "add workers, close clients, or raise `memory`. \"beanpole cluster memory\" on that member shows what uses it";
         Some(ProblemKind::MemoryFull.found(text, fix))
+    }
+
+    /// Drain mode counts even if no put arrives, because agents avoid such a member.
+    fn refused_puts_problem(&self, member: u64) -> Option<Problem> {
+        let mut reasons = BTreeSet::from_iter(self.server.local().refusals.lasting_for_puts());
+        let spells = self.server.admission().spells();
+        reasons.extend(spells.filter(|(_, it)| it.duration() >= REFUSALS_LASTING).map(|it| it.0));
+        reasons.extend(self.survey.lock().keeps_draining.then_some("draining"));
+        let reasons = Vec::from_iter(reasons).join(", ");
+        let text = || format!("member {member} has refused puts for over a minute: {reasons}");
+        let fix =
+            "look up the reason in docs/MESSAGES.md. The log of the member or agent has details";
+        (!reasons.is_empty()).then(|| ProblemKind::PutsRefused.found(text(), fix))
     }
 
     fn crash_loop_problem(&self, member: u64) -> Option<Problem> {

@@ -49,6 +49,8 @@ impl Operator {
             all.values().flat_map(|it| it.problems.clone()).collect(),
             differing_settings(all),
             cut_off_agents(all).into_iter().collect(),
+            // A member that does not serve may have missed the last backup.
+            Vec::from_iter(self.stopped_backup_problem().filter(|_| !own.is_closed)),
         ]
         .concat()
     }

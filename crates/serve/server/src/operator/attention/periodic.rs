@@ -18,6 +18,9 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// A member lags if it was behind in so many surveys in a row.
 const LAGGING_SURVEYS: u32 = 5;
 
+/// Drain mode is a problem if it was on in so many surveys in a row, which span a minute.
+const DRAINING_SURVEYS: u32 = 5;
+
 /// Overdue jobs are reported if there were some in so many surveys in a row. The alert takes about as long.
 const OVERDUE_SURVEYS: u32 = 7;
 
@@ -40,6 +43,7 @@ impl Operator {
         let mut unneeded = BTreeMap::<&str, u32>::new();
         let mut neglected = BTreeSet::new();
         let mut overdue_surveys: u32 = 0;
+        let mut draining_surveys: u32 = 0;
         loop {
             sleep(INTERVAL).await;
             let members = self.member.local_status().members.into_iter().filter(is_behind);
@@ -51,8 +55,11 @@ impl Operator {
                 0 => 0,
                 _ => overdue_surveys.saturating_add(1),
             };
+            draining_surveys =
+                if self.server.is_draining() { draining_surveys.saturating_add(1) } else { 0 };
             {
                 let mut survey = self.survey.lock();
+                survey.keeps_draining = draining_surveys >= DRAINING_SURVEYS;
                 survey.has_neglected_tube = !neglected.is_disjoint(&neglected_before);
                 survey.has_overdue_jobs = overdue_surveys >= OVERDUE_SURVEYS;
                 (survey.unknown_zone, survey.lagging) = (unknown_zone, lagging);

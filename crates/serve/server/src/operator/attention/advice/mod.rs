@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use self::rules::{Advice, Anonymous, Backup, Facts, advise};
+use self::rules::{Advice, Anonymous, Backup, BackupSeries, Facts, advise, backup_advice};
 use crate::access::{Right, hash};
 use crate::operator::access::credentials::FLEET_ENTRIES_MAX;
 use crate::operator::jobs::backlog::failed_jobs;
-use crate::operator::notes::{BACKED_UP, ROTATED};
+use crate::operator::notes::{BACKED_UP, BACKUPS_BEGAN, ROTATED};
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{
-    AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING, Reply,
-    Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
+    AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING,
+    Problem, ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
@@ -69,10 +69,28 @@ impl Operator {
         let findings = self.member.known_findings();
         status.problems = Some(self.problems_in(&findings));
         if status.phase == PHASE_SERVING {
-            let is_shown = |it: &Advice| self.notes.get(&it.shown.kind) != Some(digest(it));
-            let advice = advise(&self.facts(status, findings)).into_iter().filter(is_shown);
-            status.advisories = advice.map(|it| it.shown).collect();
+            let advice = advise(&self.facts(status, findings)).into_iter();
+            status.advisories = advice.filter(|it| self.is_shown(it)).map(|it| it.shown).collect();
         }
+    }
+
+    fn is_shown(&self, advice: &Advice) -> bool {
+        self.notes.get(&advice.shown.kind) != Some(digest(advice))
+    }
+
+    /// An operator who has ended the daily backups on purpose says so by dismissing the advice.
+    pub(super) fn stopped_backup_problem(&self) -> Option<Problem> {
+        self.backup_series().filter(|it| it.has_stopped(self.wall_seconds()))?;
+        backup_advice(&self.backup()).filter(|it| self.is_shown(it))?;
+        let text = "the daily backups have stopped: the last one is over 25 hours old";
+        let fix = "run your usual `backup` command now, and repair its schedule. If you no longer want daily backups, \
+                   run `beanpole cluster dismiss backup`";
+        Some(ProblemKind::BackupStopped.found(text.to_owned(), fix))
+    }
+
+    fn backup_series(&self) -> Option<BackupSeries> {
+        let first = self.notes.get(BACKUPS_BEGAN)?.parse().ok()?;
+        Some(BackupSeries { first, last: self.notes.all().get(BACKED_UP)?.0 / 1000 })
     }
 
     /// Each limit with its use. That of the tokens is the one at which no host of a fleet can join.
@@ -161,6 +179,10 @@ impl Operator {
     pub(in crate::operator) async fn note_backup(&self) {
         let has_keys = !self.survey.lock().lacks_key_files;
         if has_keys {
+            let now = self.wall_seconds();
+            if !self.backup_series().is_some_and(|it| it.goes_on_at(now)) {
+                self.notes.set(BACKUPS_BEGAN, now.to_string(), now * 1000).await;
+            }
             self.note(BACKED_UP, self.ca_fingerprint()).await;
         }
     }

@@ -12,6 +12,9 @@ const NAMED_MAX: usize = 5;
 const BACKUP_AGE_MAX: u64 = 25 * 3600;
 const LIMIT_PERCENT_MAX: u64 = 80;
 
+/// Backups count as daily once they have gone on for this long, seconds. It is under a day, because their durations vary.
+const SERIES_SPAN_MIN: u64 = 23 * 3600;
+
 /// A transfer that has taken no step for this long is reported, seconds.
 const TRANSFER_IDLE_MAX: u64 = 60;
 
@@ -61,6 +64,32 @@ impl Backup {
             1.. if now.saturating_sub(at) > BACKUP_AGE_MAX => Self::Old,
             _ => Self::Current,
         }
+    }
+}
+
+/// The Unix times of the first and the last of some backups. One backup, as before an upgrade, promises no other.
+#[derive(Clone, Copy)]
+pub(super) struct BackupSeries {
+    pub(super) first: u64,
+    pub(super) last: u64,
+}
+
+impl BackupSeries {
+    /// Whether a backup at `now` belongs to it. A daily series outlasts a gap, so that a backup by hand hides no broken schedule.
+    pub(super) fn goes_on_at(self, now: u64) -> bool {
+        self.is_daily() || !self.is_late(now)
+    }
+
+    pub(super) fn has_stopped(self, now: u64) -> bool {
+        self.is_daily() && self.is_late(now)
+    }
+
+    fn is_daily(self) -> bool {
+        self.last.saturating_sub(self.first) >= SERIES_SPAN_MIN
+    }
+
+    fn is_late(self, now: u64) -> bool {
+        now.saturating_sub(self.last) > BACKUP_AGE_MAX
     }
 }
 
@@ -120,7 +149,11 @@ fn formation(facts: &Facts) -> Option<Advice> {
 }
 
 fn backup(facts: &Facts) -> Option<Advice> {
-    let (cause, text) = match &facts.backup {
+    backup_advice(&facts.backup)
+}
+
+pub(super) fn backup_advice(backup: &Backup) -> Option<Advice> {
+    let (cause, text) = match backup {
         Backup::Current => return None,
         Backup::Missing => ("", "there is no backup of this queue"),
         Backup::Old => ("old", "the last backup is over 25 hours old"),
@@ -134,7 +167,7 @@ fn backup(facts: &Facts) -> Option<Advice> {
         ),
     };
     // No `--keep` is advised: it would delete backups of a series, even of one that this member has no record of.
-    let fix = match facts.backup {
+    let fix = match backup {
         Backup::Missing => {
             "run `beanpole backup --to DIR` with a new directory now, and schedule a nightly backup"
         }
