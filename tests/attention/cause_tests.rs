@@ -125,6 +125,15 @@ fn three_crashes_in_a_row_are_a_problem_until_a_run_lasts() {
 fn a_dismissal_ends_with_its_cause() {
     let (member, server) = Machine::created("");
     let run = |line: &str| member.output(&format!("cluster {line} {MEMBER}"));
+    let allow_strangers = |is_allowed: bool| {
+        let line = if is_allowed { "anonymous: look=*\n" } else { "" };
+        fs::write(member.data().join("credentials/tokens"), line).unwrap();
+        server.signal(Signal::HUP).unwrap();
+    };
+    allow_strangers(true);
+    until(member.port + 80, "anonymous", true);
+    run("dismiss anonymous");
+    allow_strangers(false);
     let invite = |life| run(&format!("invite --agent web --fleet --allow put=* --expires {life}"));
     invite("3d");
     server.signal(Signal::USR1).unwrap();
@@ -134,8 +143,11 @@ fn a_dismissal_ends_with_its_cause() {
     invite("30d");
     wait_until("the note of the dismissal is empty", 3 * PATIENCE, || {
         let notes = fs::read_to_string(member.data().join("advice")).unwrap();
-        notes.lines().any(|it| it.starts_with("fleet-invitation") && it.ends_with(' '))
+        let is_empty = |kind| notes.lines().any(|it| it.starts_with(kind) && it.ends_with(' '));
+        is_empty("fleet-invitation") && is_empty("anonymous")
     });
+    allow_strangers(true);
+    until(member.port + 80, "anonymous", true);
     invite("3d");
     let status = run("status");
     assert!(status.contains("(fleet-invitation)") && !status.contains("(draining)"), "{status}");
@@ -248,5 +260,24 @@ fn only_a_backup_that_ran_daily_is_a_problem_when_it_stops() {
         host.output("cluster dismiss backup --undo -b data");
         host.output("backup --to now -b data");
         host.output(check);
+    }
+}
+
+#[test]
+fn a_dismissal_does_not_hide_that_a_rotation_has_ended_an_invitation() {
+    let (member, _server) = Machine::created("");
+    let invite = |life| format!("invite --agent web --fleet --allow put=* --expires {life}");
+    for (line, is_shown) in [
+        (invite("3d").as_str(), true),
+        ("dismiss fleet-invitation", false),
+        (&invite("30d"), false),
+        ("rotate --wait 0s", true),
+        (&invite("3d"), true),
+        ("dismiss fleet-invitation", false),
+        ("rotate --wait 0s", true),
+    ] {
+        member.output(&format!("cluster {line} {MEMBER}"));
+        let status = member.json(&format!("cluster status {MEMBER}"));
+        assert_eq!(listed(&status).contains("fleet-invitation"), is_shown, "{line}: {status}");
     }
 }

@@ -62,6 +62,8 @@ impl Operator {
         let listed = |items: Vec<String>| (!items.is_empty()).then_some(items);
         let risks = [
             (AdviceKind::LowMemory, (server.memory.scarcity.shortage() > 0).then(Vec::new)),
+            // This keeps a leader with other settings from ending the dismissal.
+            (AdviceKind::Anonymous, self.admits_strangers().then(Vec::new)),
             (AdviceKind::LowDisk, is_disk_low.then(Vec::new)),
             (AdviceKind::Draining, server.is_draining().then(Vec::new)),
             (AdviceKind::Lagging, listed(lagging)),

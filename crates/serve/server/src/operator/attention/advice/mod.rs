@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use self::rules::{Advice, Anonymous, Backup, BackupSeries, Facts, advise, backup_advice};
+use self::rules::{
+    Advice, Anonymous, Backup, BackupSeries, EndingFleet, Facts, advise, backup_advice,
+};
 use crate::access::{Right, hash};
 use crate::operator::access::credentials::FLEET_ENTRIES_MAX;
 use crate::operator::jobs::backlog::failed_jobs;
@@ -34,17 +36,6 @@ const RECURRING: [AdviceKind; 5] = [
     AdviceKind::NoWorkers,
     AdviceKind::Backup,
     AdviceKind::Refusals,
-];
-
-/// The advice whose next occurrence is news, although it has the same names.
-const EPISODIC: [AdviceKind; 7] = [
-    AdviceKind::FleetInvitation,
-    AdviceKind::Limits,
-    AdviceKind::Transfer,
-    AdviceKind::LowMemory,
-    AdviceKind::LowDisk,
-    AdviceKind::Draining,
-    AdviceKind::Lagging,
 ];
 
 /// The pause between two exchanges of notes, and how long a member may take for one.
@@ -155,9 +146,10 @@ impl Operator {
         Reply::Done { text: format!("the advice {kind} {result}") }
     }
 
-    /// The episodic kinds that are dismissed, but do not apply now. Only a leader that hears all members can tell.
+    /// The kinds that are dismissed, but neither apply now nor recur by design. Only a leader that hears all members can tell.
     pub(in crate::operator) fn unneeded_dismissals(&self) -> Vec<&'static str> {
-        let mut kinds = EPISODIC.map(AdviceKind::name).to_vec();
+        let mut kinds = AdviceKind::NAMES.to_vec();
+        kinds.retain(|kind| RECURRING.iter().all(|it| it.name() != *kind));
         kinds.retain(|kind| self.notes.get(kind).is_some_and(|it| !it.is_empty()));
         if kinds.is_empty() {
             return kinds;
@@ -167,6 +159,7 @@ impl Operator {
             status.members.iter().any(|it| it.contact == Contact::Here && it.role == Role::Leader);
         let all_serve =
             status.members.iter().all(|it| findings.get(&it.id).is_some_and(|it| !it.is_closed));
+        kinds.retain(|kind| findings.values().all(|it| !it.risks.contains_key(*kind)));
         let advice = advise(&self.facts(&status, findings));
         kinds.retain(|kind| leads && all_serve && advice.iter().all(|it| it.shown.kind != *kind));
         kinds
@@ -244,9 +237,12 @@ impl Operator {
         let book = self.credentials();
         let ending_fleet = |(name, entry): (&String, &Credential)| {
             let fleet = entry.invitation().filter(|it| it.idle_seconds.is_some())?;
-            let is_ending = fleet.expires_at < self.wall_seconds() + FLEET_NOTICE
-                || self.outdated_fleet(name, entry).is_some();
-            fleet.client.zip(fleet.idle_seconds).filter(|_| is_ending)
+            let is_outdated = self.outdated_fleet(name, entry).is_some();
+            let is_ending = is_outdated || fleet.expires_at < self.wall_seconds() + FLEET_NOTICE;
+            let (name, idle_seconds) =
+                fleet.client.zip(fleet.idle_seconds).filter(|_| is_ending)?;
+            let cause = format!("{name} {} {} {is_outdated}", hex(&entry.hash), fleet.expires_at);
+            Some(EndingFleet { name, idle_seconds, cause })
         };
         let rotated_out: u64 = self.notes.get(ROTATED).and_then(|it| it.parse().ok()).unwrap_or(0);
         let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
@@ -285,6 +281,11 @@ impl Operator {
 
     fn was_rotated(&self) -> bool {
         self.current_enrolment().is_some_and(|it| it.issuer.predecessors().next().is_some())
+    }
+
+    /// Whether clients of this member need no token. That can differ between members.
+    pub(super) fn admits_strangers(&self) -> bool {
+        self.anonymous().is_some()
     }
 
     fn anonymous(&self) -> Option<Anonymous> {

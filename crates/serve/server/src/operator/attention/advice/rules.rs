@@ -28,8 +28,7 @@ pub(super) struct Facts {
     pub(super) removed: Option<u64>,
     /// The keys may have changed since then without a record.
     pub(super) is_rotation_unknown: bool,
-    /// The fleets whose join tokens are about to end or have ended, with their `--idle` in seconds.
-    pub(super) fleets: Vec<(String, u32)>,
+    pub(super) fleets: Vec<EndingFleet>,
     pub(super) anonymous: Option<Anonymous>,
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
@@ -91,6 +90,15 @@ impl BackupSeries {
     fn is_late(self, now: u64) -> bool {
         now.saturating_sub(self.last) > BACKUP_AGE_MAX
     }
+}
+
+/// A fleet whose join token is about to end, or has ended.
+#[derive(Default)]
+pub(super) struct EndingFleet {
+    pub(super) name: String,
+    pub(super) idle_seconds: u32,
+    /// It changes with a renewal and with a key rotation, which may both happen between two surveys.
+    pub(super) cause: String,
 }
 
 pub(super) enum Anonymous {
@@ -202,9 +210,8 @@ fn removed_member(facts: &Facts) -> Option<Advice> {
 }
 
 fn fleet_invitation(facts: &Facts) -> Option<Advice> {
-    let (first, idle) = facts.fleets.first()?;
-    let names = Vec::from_iter(facts.fleets.iter().map(|(name, _)| name.clone()));
-    let fleets = named(names.iter())?;
+    let EndingFleet { name: first, idle_seconds: idle, .. } = facts.fleets.first()?;
+    let fleets = named(facts.fleets.iter().map(|it| &it.name))?;
     let text = format!(
         "the invitation of a fleet expires soon or has ended, and then admits no new host: {fleets}"
     );
@@ -214,7 +221,8 @@ fn fleet_invitation(facts: &Facts) -> Option<Advice> {
          token list` shows for its invitation, and with its --expires if you had set one. If that prints another token, update the launch template",
         shell::word(first)
     );
-    advice(AdviceKind::FleetInvitation, names.join(" "), &text, &fix)
+    let causes = Vec::from_iter(facts.fleets.iter().map(|it| it.cause.as_str()));
+    advice(AdviceKind::FleetInvitation, causes.join(" "), &text, &fix)
 }
 
 fn anonymous(facts: &Facts) -> Option<Advice> {
@@ -380,7 +388,7 @@ mod tests {
                 may_form: true,
                 backup: Backup::Missing,
                 removed: Some(1),
-                fleets: vec![("web".into(), 60)],
+                fleets: vec![EndingFleet { name: "web".into(), ..EndingFleet::default() }],
                 anonymous: Some(Anonymous::NoTokens),
                 old_level: Some(4),
                 is_rotation_unknown: false,
