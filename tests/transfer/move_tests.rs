@@ -55,6 +55,27 @@ fn a_repeated_move_duplicates_nothing_at_a_busy_target() {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
+fn an_interrupted_move_is_a_problem_until_its_fix_is_pasted() {
+    let (scene, server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "a", (1, 0), 0);
+    scene.interrupt(&line, &["delete "], 0);
+    drop(server);
+    let check = "cluster status --fail-on problem";
+    wait_until("the check fails", 4 * PATIENCE, || {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        scene.run(check).code == Some(1)
+    });
+    let status = scene.expect(check, 1, "PROBLEM (transfer): a move was interrupted").stdout;
+    let fix = status
+        .rsplit('`')
+        .find_map(|it| it.strip_prefix("beanpole ")?.starts_with("move").then_some(it));
+    scene.expect(fix.unwrap().trim_start_matches("beanpole "), 0, "Moved: 1.");
+    scene.expect(check, 0, "beanpole OK");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
 fn a_buried_job_needs_no_probe_and_no_reservation_at_the_target() {
     let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
     let id = put(&mut client, "a", (1, 0), 0);

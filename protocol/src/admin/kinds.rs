@@ -79,6 +79,8 @@ kinds! {
         PutsRefused = "puts-refused",
         /// The daily backups have stopped.
         BackupStopped = "backup-stopped",
+        /// A `move` or an `import` was interrupted, and has left staged jobs.
+        Transfer = "transfer",
     }
 }
 
@@ -101,8 +103,6 @@ kinds! {
         Upgrade = "upgrade",
         /// A limit is nearly reached.
         Limits = "limits",
-        /// A `move` or an `import` was interrupted.
-        Transfer = "transfer",
         /// Jobs are buried, or in dead-letter tubes.
         FailedJobs = "failed-jobs",
         /// Jobs wait in a tube from which no worker takes any.

@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{Findings, Problem, ProblemKind, Setup};
+use beanpole_system::shell;
+
+/// A transfer that has taken no step for this long is a problem, seconds. A running one may wait for a failover.
+const TRANSFER_IDLE_MAX: u64 = 60;
 
 const CHECKS: &str = "check its log, the firewall and the certificates";
 const DNS_FIX: &str =
@@ -49,10 +53,34 @@ impl Operator {
             all.values().flat_map(|it| it.problems.clone()).collect(),
             differing_settings(all),
             cut_off_agents(all).into_iter().collect(),
-            // A member that does not serve may have missed the last backup.
-            Vec::from_iter(self.stopped_backup_problem().filter(|_| !own.is_closed)),
+            // A member that does not serve may have missed the last backup or step.
+            match own.is_closed {
+                true => Vec::new(),
+                false => self
+                    .stopped_backup_problem()
+                    .into_iter()
+                    .chain(self.transfer_problem())
+                    .collect(),
+            },
         ]
         .concat()
+    }
+
+    /// Names one interrupted transfer at a time. The status lists them all.
+    fn transfer_problem(&self) -> Option<Problem> {
+        let transfers = self.member.read(|queue, now| queue.transfers(now));
+        let stopped = transfers.into_iter().find(|it| it.idle > TRANSFER_IDLE_MAX)?;
+        let command = if stopped.is_import() { "an import" } else { "a move" };
+        let text = format!(
+            "{command} was interrupted, and no worker gets the jobs that it had staged: {}",
+            stopped.jobs
+        );
+        let fix = format!(
+            "repeat that command, whose source `beanpole cluster status` names. If that source no longer exists, run \
+             `beanpole move --resume {}`",
+            shell::word(&stopped.name)
+        );
+        Some(ProblemKind::Transfer.found(text, &fix))
     }
 
     /// The first of two voters can remove the other, which keeps the cluster and all of its jobs. In a declared cluster, the

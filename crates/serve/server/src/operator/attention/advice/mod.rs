@@ -261,7 +261,6 @@ impl Operator {
             anonymous: self.anonymous(),
             old_level: self.member.can_be_downgraded().then(|| self.member.level().0),
             limits: self.limits().to_vec(),
-            transfers: status.transfers.clone(),
             failed_jobs: self.member.read(failed_jobs),
             has_neglected_tube,
             has_overdue_jobs,

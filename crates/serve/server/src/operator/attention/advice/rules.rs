@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use beanpole_protocol::admin::{AdviceKind, Findings, LimitStatus, Problem, Setup, TransferStatus};
+use beanpole_protocol::admin::{AdviceKind, Findings, LimitStatus, Problem, Setup};
 use beanpole_system::shell;
 
 /// The most fleets or agents that one piece of advice names.
@@ -14,9 +14,6 @@ const LIMIT_PERCENT_MAX: u64 = 80;
 
 /// Backups count as daily once they have gone on for this long, seconds. It is under a day, because their durations vary.
 const SERIES_SPAN_MIN: u64 = 23 * 3600;
-
-/// A transfer that has taken no step for this long is reported, seconds.
-const TRANSFER_IDLE_MAX: u64 = 60;
 
 pub(super) struct Facts {
     pub(super) setup: Setup,
@@ -33,7 +30,6 @@ pub(super) struct Facts {
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
     pub(super) limits: Vec<(&'static str, LimitStatus)>,
-    pub(super) transfers: Vec<TransferStatus>,
     pub(super) failed_jobs: u64,
     pub(super) has_neglected_tube: bool,
     pub(super) has_overdue_jobs: bool,
@@ -123,7 +119,6 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         anonymous,
         upgrade,
         limits,
-        transfer,
         failed_jobs,
         no_workers,
         overdue,
@@ -263,25 +258,6 @@ fn limits(facts: &Facts) -> Option<Advice> {
     advice(AdviceKind::Limits, near, &text, fix)
 }
 
-fn transfer(facts: &Facts) -> Option<Advice> {
-    let stopped: Vec<_> = facts
-        .transfers
-        .iter()
-        .filter(|it| it.idle > TRANSFER_IDLE_MAX)
-        .map(|it| &it.name)
-        .collect();
-    let stopped = named(stopped.into_iter())?;
-    let text = format!(
-        "a move or import was interrupted, and no worker gets the jobs that it had staged: {stopped}"
-    );
-    advice(
-        AdviceKind::Transfer,
-        stopped,
-        &text,
-        "repeat that command. `beanpole cluster status` names its source",
-    )
-}
-
 fn failed_jobs(facts: &Facts) -> Option<Advice> {
     let text = format!("jobs are buried or in a dead-letter tube: {}", facts.failed_jobs);
     let fix = "see `beanpole tube failed`, and retry or delete them";
@@ -381,7 +357,6 @@ mod tests {
         ] {
             let risks =
                 AdviceKind::NAMES.iter().map(|kind| (kind.to_string(), Vec::new())).collect();
-            let transfer = r#"{"name":"move-1","source":"","host":"","jobs":1,"age":99,"idle":99}"#;
             let all = advise(&Facts {
                 setup,
                 voters: Some(2),
@@ -393,7 +368,6 @@ mod tests {
                 old_level: Some(4),
                 is_rotation_unknown: false,
                 limits: vec![("tokens", LimitStatus { limit: 950, used: 761 })],
-                transfers: vec![serde_json::from_str(transfer).unwrap()],
                 failed_jobs: 1,
                 has_neglected_tube: true,
                 has_overdue_jobs: true,
