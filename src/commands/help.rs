@@ -51,7 +51,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("cluster status", &["", "--json", "--fail-on problem"]),
     ("cluster clients", &[""]),
-    ("cluster check", &["--agents && systemctl restart beanpole"]),
+    ("cluster check", &["&& systemctl restart beanpole"]),
     ("cluster transfer", &["2"]),
     ("cluster remove", &["3"]),
     ("cluster rotate", &["", "--status"]),

@@ -71,7 +71,7 @@ pub(super) struct Arguments {
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     data_dir: Option<PathBuf>,
 
-    /// Delay a stop for up to this time while it would cost the quorum. A second signal ends the delay
+    /// Delay a stop for up to this time while it would cost the quorum, or leave an agent without a member. A second signal ends the delay
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration)]
     stop_wait: Duration,
 

@@ -108,7 +108,7 @@ impl ServerSignals {
                 () = self.stop.next() => {}
                 () = peers.until_dispensable(&*administrator, *leave_wait) => {}
                 () = tokio::time::sleep(*limit) => {
-                    tracing::warn!(target: "beanpole", "--stop-wait is over: stopping, although the quorum may be lost");
+                    tracing::warn!(target: "beanpole", "--stop-wait is over: stopping, although the quorum may be lost, or an agent left without a member");
                 }
             }
         }

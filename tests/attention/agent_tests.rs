@@ -89,9 +89,8 @@ fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
         });
         println!("the problem is there: {is_there}, after {:?}", now() - began);
     };
-    let until_spare = |member| {
-        wait_until("it can stop", PATIENCE, || run(member, "check --agents").code == Some(0))
-    };
+    let until_spare =
+        |member| wait_until("it can stop", PATIENCE, || run(member, "check").code == Some(0));
     until_spare(&second);
 
     // This leaves the agent only a follower.
@@ -102,7 +101,7 @@ fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
         || run(&first, "status").stdout,
         &format!("PROBLEM: {name} cannot reach members 1, 3\n"),
     );
-    for (line, code) in [("check", 0), ("check --agents", 1), ("status --fail-on problem", 1)] {
+    for (line, code) in [("check", 1), ("check --agents", 1), ("status --fail-on problem", 1)] {
         let ended = run(&second, line);
         assert!(ended.code == Some(code) && ended.stdout.contains(&name), "{line}: {ended:?}");
     }
@@ -144,7 +143,7 @@ fn members_that_drain_cannot_take_over_an_agent() {
     for (draining, code) in [(0..0, 0), (1..3, 1), (0..1, 0)] {
         scene.servers[draining].iter().for_each(|it| it.signal(Signal::USR1).unwrap());
         wait_until(&format!("the check exits with {code}"), PATIENCE, || {
-            first.run(&format!("cluster check --agents {MEMBER}")).code == Some(code)
+            first.run(&format!("cluster check {MEMBER}")).code == Some(code)
         });
     }
 }

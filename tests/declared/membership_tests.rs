@@ -110,6 +110,24 @@ fn a_stop_waits_while_it_would_cost_the_quorum_but_not_if_all_stop() {
 }
 
 #[test]
+fn a_member_that_an_agent_depends_on_fails_the_check_and_delays_its_stop() {
+    let mut scene = Scene::new(3);
+    scene.options = "--stop-wait 5m".to_owned();
+    scene.form();
+    let agent = scene.agent();
+    agent.connect().expect(PUT, "INSERTED 1");
+    [1, 2].into_iter().for_each(|host| scene.signal(host, rustix::process::Signal::USR1));
+    let (host, reason) = (&scene.hosts[0], "would be left without a member");
+    let check = |flag| host.run(&format!("cluster check -b {} {flag}", host.data().display()));
+    crate::support::wait_for_log(|| check("").stdout, reason);
+    assert_eq!([check("").code, check("--agents").code], [Some(1); 2]);
+    scene.terminate(0);
+    scene.until_logged(0, reason);
+    drop(agent);
+    assert_eq!(scene.end_within(0, PATIENCE), Some(0));
+}
+
+#[test]
 fn an_invalid_declaration_changes_nothing_and_is_reported() {
     let scene = Scene::formed(3);
     scene.declare(2, "form = 'perhaps'");

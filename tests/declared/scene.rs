@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::{Client, Lock, Machine, PATIENCE, Process, one_of, wait_for_log, wait_until};
@@ -113,12 +114,12 @@ impl Scene {
     }
 
     pub(super) fn terminate(&self, host: usize) {
+        self.signal(host, Signal::TERM);
+    }
+
+    pub(super) fn signal(&self, host: usize, signal: Signal) {
         let running = self.running.borrow();
-        running[host]
-            .as_ref()
-            .expect("it was started")
-            .signal(rustix::process::Signal::TERM)
-            .expect("it runs");
+        running[host].as_ref().expect("it was started").signal(signal).expect("it runs");
     }
 
     /// The exit status of a host's process, if it ends within `limit`.

@@ -6,12 +6,12 @@ use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use beanpole_protocol::admin::{Reply, Request};
 
-/// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
+/// Exit with 0 if this member can be stopped without losing quorum or leaving an agent without a member, otherwise with 1
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// Also exit with 1 if an agent reaches no other member
-    #[arg(long)]
-    agents: bool,
+    /// Has no effect, because agents are always checked
+    #[arg(long = "agents")]
+    _agents: bool,
 }
 
 impl Arguments {
@@ -20,13 +20,12 @@ impl Arguments {
             Reply::Check { can_stop: true, reason } => reason,
             other => return exchange.show(&other),
         };
-        let (can_stop, remark) = match exchange.ask(Request::DependentAgents).await {
-            Ok(Reply::Agents(agents)) if agents.count == 0 => (true, String::new()),
-            Ok(Reply::Agents(agents)) => {
-                (!self.agents, format!("; but {agents} would be left without a member"))
+        let (can_stop, remark) = match exchange.ask(Request::DependentAgents).await? {
+            Reply::Agents(agents) if agents.count == 0 => (true, String::new()),
+            Reply::Agents(agents) => {
+                (false, format!("; but {agents} would be left without a member"))
             }
-            _ if !self.agents => (true, String::new()),
-            other => return exchange.show(&other?),
+            other => return exchange.show(&other),
         };
         exchange.show(&Reply::Check { can_stop, reason: reason + &remark })
     }

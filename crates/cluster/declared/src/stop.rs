@@ -28,8 +28,9 @@ pub(crate) enum Verdict {
 }
 
 impl Peers {
-    /// Completes when this member can stop without costing the quorum, when there is none, or when all reachable voters
-    /// are stopping. A member after the third in the list first waits up to `leave_wait` for a new list to remove it.
+    /// Completes when this member can stop without costing the quorum or an agent's last member, when there is no quorum,
+    /// or when all reachable voters are stopping.
+    /// A member after the third in the list first waits up to `leave_wait` for a new list to remove it.
     pub async fn until_dispensable(&self, server: &dyn Administrator, leave_wait: Duration) {
         *self.stop.lock() = Stop::Wanted;
         let place = self.declaration().peers.iter().position(|it| *it == self.address);
@@ -81,8 +82,15 @@ impl Peers {
         if let Some((other, _)) = members(&survey).find(|(_, it)| it.stop == Stop::Claimed) {
             return Err(format!("{other} is stopping"));
         }
-        match server.execute(Request::Check).await {
-            Reply::Check { can_stop: false, reason } | Reply::Refused { reason, .. } => Err(reason),
+        if let Reply::Check { can_stop: false, reason } | Reply::Refused { reason, .. } =
+            server.execute(Request::Check).await
+        {
+            return Err(reason);
+        }
+        match server.execute(Request::DependentAgents).await {
+            Reply::Agents(agents) if agents.count > 0 => {
+                Err(format!("{agents} would be left without a member"))
+            }
             _ => Ok(()),
         }
     }

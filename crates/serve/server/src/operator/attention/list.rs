@@ -14,7 +14,7 @@ const DNS_FIX: &str =
     "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
 const AGENT_FIX: &str = "read the cause in the agent's log. It needs the client port and the member port of every member, a \
-                         valid certificate, and current addresses in DNS or --members. Until then, stop a member only if \"beanpole cluster check --agents\" on that member succeeds";
+                         valid certificate, and current addresses in DNS or --members. Until then, stop a member only if \"beanpole cluster check\" on that member succeeds";
 
 impl Operator {
     /// `all` must include this member's findings.
