@@ -2,6 +2,7 @@
 //! under load are tested in `durability`, and crashes at exact moments in the crates, with a simulated disk.
 
 mod checkpoint_tests;
+mod lock_tests;
 mod refusal_tests;
 mod replay_cost_tests;
 mod state_tests;

@@ -310,12 +310,23 @@ pub fn share_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
 /// # Errors
 /// As [`share_lock`]; for root, only `WouldBlock`.
 pub fn probe_lock(path: &Path) -> io::Result<()> {
+    let is_root = rustix::process::geteuid().is_root();
+    match retry_lock(|| share_lock(path).map(drop)) {
+        // On NFS, root may have less access than the user that it is about to become.
+        Err(error) if is_root && error.kind() != ErrorKind::WouldBlock => Ok(()),
+        result => result,
+    }
+}
+
+/// Repeats `attempt` for up to two seconds while it fails with `WouldBlock`.
+///
+/// # Errors
+/// The error of the last attempt.
+pub fn retry_lock(attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
     for _ in 0..LOCK_ATTEMPTS {
-        match share_lock(path) {
+        match attempt() {
             Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(LOCK_RETRY),
-            // On NFS, root may have less access than the user that it is about to become.
-            Err(_) if rustix::process::geteuid().is_root() => return Ok(()),
-            result => return result.map(drop),
+            result => return result,
         }
     }
     Err(ErrorKind::WouldBlock.into())
@@ -434,14 +445,8 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        for _ in 0..LOCK_ATTEMPTS {
-            match file.try_lock() {
-                Ok(()) => return Ok(Box::new(RealLock { _file: file })),
-                Err(TryLockError::WouldBlock) => thread::sleep(LOCK_RETRY),
-                Err(TryLockError::Error(error)) => return Err(error),
-            }
-        }
-        Err(ErrorKind::WouldBlock.into())
+        retry_lock(|| Ok(file.try_lock()?))?;
+        Ok(Box::new(RealLock { _file: file }))
     }
 }
 

@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
+use crate::lock;
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
-use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, probe_lock, replace_file};
+use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, replace_file};
 
 const NAME: &str = "identity";
 /// Marks a directory that [`Founding`](crate::founding::Founding) has not finished.
@@ -20,7 +21,6 @@ pub(crate) const UNFINISHED: &str = "unfinished";
 /// Marks a directory that was found to be an older copy of a member's directory.
 const ROLLED_BACK: &str = "rolled-back";
 
-const LOCK_NAME: &str = "lock";
 const MAGIC: u64 = u64::from_le_bytes(*b"beanpole");
 
 /// The format that all versions can open.
@@ -218,8 +218,8 @@ pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageErr
         refuse_foreign_data(&RealDisk, path)?;
         return Err(Part::Directory.fault(path, Fault::Empty));
     }
-    let file = path.join(LOCK_NAME);
-    let probed = probe_lock(&file);
+    let file = path.join(lock::NAME);
+    let probed = lock::probe(path);
     match probed.as_ref().map_err(io::Error::kind) {
         Err(ErrorKind::WouldBlock) => Err(Part::Directory.fault(path, Fault::Locked)),
         Err(ErrorKind::PermissionDenied) => probed.context(Part::Directory, "lock", &file),
@@ -232,8 +232,8 @@ pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageErr
 /// # Errors
 /// When another server has it, or an error of the disk.
 pub fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageError> {
-    let file = path.join(LOCK_NAME);
-    match disk.lock(&file) {
+    let file = path.join(lock::NAME);
+    match lock::take(disk, path) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(Part::Directory.fault(path, Fault::Locked))
         }

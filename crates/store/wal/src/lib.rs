@@ -10,6 +10,7 @@ pub mod checkpoint;
 pub mod error;
 pub mod founding;
 pub mod identity;
+pub mod lock;
 mod owner;
 pub mod reserve;
 pub mod search;

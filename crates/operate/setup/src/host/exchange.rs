@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{SetupError, cannot};
 use crate::open_dir::OpenDir;
-use beanpole_system::disk::{Disk, RealDisk, probe_lock};
+use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_wal::lock;
 
 /// The new contents: while they are written, while the previous ones move out, and while they move in.
 pub(super) const DRAFT: &str = "replacement-draft";
@@ -19,8 +20,6 @@ const ARRIVING: &str = "replacement-arriving";
 
 /// With a number, the name of the previous contents.
 pub(crate) const PREVIOUS: &str = "previous";
-
-pub(super) const LOCK: &str = "lock";
 
 /// What is exchanged. A server refuses a directory that has only one of the first and the last.
 pub(super) const ENTRIES: [&str; 18] = [
@@ -50,7 +49,7 @@ pub(super) fn is_interrupted(dir: &Path) -> bool {
 
 /// Whether a server runs or waits in a data directory. Waits a moment for one that is exiting.
 pub(super) fn is_in_use(dir: &Path) -> Result<bool, SetupError> {
-    match probe_lock(&dir.join(LOCK)) {
+    match lock::probe(dir) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(true),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(cannot("lock", dir)(error)),
         _ => Ok(false),

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use nix::unistd::Uid;
 
-use super::exchange::{self, DRAFT, ENTRIES, LOCK, give};
+use super::exchange::{self, DRAFT, ENTRIES, give};
 use super::refusal::Refusal;
 use crate::directory_lock::DirectoryLock;
 use crate::error::{SetupError, cannot};
 use crate::files::create_private_dir;
 use crate::layout::{Layout, Service};
-use beanpole_system::disk::{Disk, DiskLock, RealDisk, share_lock};
+use beanpole_system::disk::{Disk, DiskLock, RealDisk};
+use beanpole_wal::lock;
 
 /// How often a command checks whether its server has locked the directory, and the pause in between.
 const START_CHECKS_MAX: u32 = 1000;
@@ -105,15 +106,14 @@ impl HostLock {
     ///
     /// An owner cannot be changed.
     pub fn give_queue_to_owner(&self) -> Result<(), SetupError> {
-        self.give_to_owner(ENTRIES.iter().chain(&[LOCK, "config.toml", "skipped"]))
+        self.give_to_owner(ENTRIES.iter().chain(&[lock::NAME, "config.toml", "skipped"]))
     }
 
     /// Returns when a server has locked the directory. Until then, another command could change the keys that the
     /// server has already loaded.
     pub async fn wait_for_server(&self) {
         for _ in 0..START_CHECKS_MAX {
-            if share_lock(&self.layout.data_dir.join(LOCK))
-                .is_err_and(|it| it.kind() != ErrorKind::NotFound)
+            if lock::share(&self.layout.data_dir).is_err_and(|it| it.kind() != ErrorKind::NotFound)
             {
                 return;
             }
@@ -124,7 +124,7 @@ impl HostLock {
     /// Moves the draft into place. Returns where the previous contents are, if there were any.
     pub(super) fn commit(&self) -> Result<Option<PathBuf>, SetupError> {
         let (dir, _no_server) = (&self.layout.data_dir, self.exclude_servers()?);
-        self.give_to_owner([DRAFT, LOCK].iter())?;
+        self.give_to_owner([DRAFT, lock::NAME].iter())?;
         // systemd does this only for the default directory.
         if self.layout.is_service {
             Service::MEMBER.hand_over(dir)?;
@@ -134,7 +134,7 @@ impl HostLock {
 
     /// A supervisor may have started the server since the state was read.
     fn exclude_servers(&self) -> Result<Box<dyn DiskLock>, SetupError> {
-        RealDisk.lock(&self.layout.data_dir.join(LOCK)).map_err(|error| match error.kind() {
+        lock::take(&RealDisk, &self.layout.data_dir).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => Refusal::ServerRunning.explain(&self.layout),
             _ => cannot("lock", &self.layout.data_dir)(error),
         })

@@ -8,7 +8,7 @@ use std::time::Duration;
 use beanpole_cold::{RunOptions, RunSet};
 use beanpole_queue::Batch;
 use beanpole_system::damaged_dir::DamagedDir;
-use beanpole_system::disk::{DiskLock, RealDisk, share_lock};
+use beanpole_system::disk::{DiskLock, RealDisk};
 use beanpole_system::random;
 use beanpole_wal::Owner;
 use beanpole_wal::background::{Background, BackgroundOptions};
@@ -79,7 +79,7 @@ impl Salvage {
     }
 
     fn open(dir: &Path, decode: Decode, until: Option<u64>) -> Result<Self, OpenError> {
-        let lock = match share_lock(&dir.join("lock")) {
+        let lock = match beanpole_wal::lock::share(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Err(Part::Directory.fault(dir, Fault::Locked).into());
