@@ -1,10 +1,11 @@
 //! `beanpole backup`.
 
-use std::io::{IsTerminal, stdout};
+use std::io::{IsTerminal, StdoutLock, stdout};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use super::connection::{HEADING, LocalArguments, RemoteArguments};
 use super::exit::{Step, failed, keep_files_private, report, say, usage};
@@ -105,7 +106,18 @@ impl Arguments {
                 "no backup was made, because old jobs would pass for the newest: stop the trial and delete its data directory, or pass --profile or --data-dir",
             ));
         }
+        if is_archive {
+            make_private(&out);
+        }
         let member = target.member();
         report(backup::back_up(&member, &to, self.keep, self.stale, &mut out), self.json)
+    }
+}
+
+/// The shell has created the file of `> FILE` with its own umask. A device, such as `/dev/null`, keeps its mode.
+fn make_private(out: &StdoutLock<'_>) {
+    if fstat(out).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file()) {
+        // Some file systems have no modes, and the file may belong to another user.
+        _ = fchmod(out, Mode::RUSR | Mode::WUSR);
     }
 }

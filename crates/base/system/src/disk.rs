@@ -4,12 +4,12 @@
 //! when a call returns, and on the disk after a sync. The other implementation is `SimDisk` in
 //! `beanpole_testing`, which simulates power failures.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -133,7 +133,7 @@ pub trait DiskLock: Send + Sync {}
 /// A file system.
 ///
 /// A new name, a rename and a removal are durable only after [`sync_dir`](Self::sync_dir) of the
-/// directory they are in.
+/// directory they are in. Only the owner can access a new file or directory, whatever the umask is.
 pub trait Disk: Send + Sync {
     /// Opens an existing file for reading and writing.
     ///
@@ -349,7 +349,7 @@ pub fn share_posix_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
 /// # Errors
 /// `AlreadyExists`, or an error of the system.
 pub fn create_private_file(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = private().write(true).create_new(true).open(path)?;
     file.write_all(contents)?;
     file.sync_all()
 }
@@ -359,8 +359,16 @@ pub fn create_private_file(path: &Path, contents: &[u8]) -> io::Result<()> {
 /// # Errors
 /// `AlreadyExists`, or an error of the system.
 pub fn create_output_file(path: &Path) -> io::Result<OwnedFd> {
-    let file = OpenOptions::new().append(true).create_new(true).open(path)?;
+    let file = private().append(true).create_new(true).open(path)?;
     Ok(file.into())
+}
+
+/// Sets the permission bits of a file or a directory.
+///
+/// # Errors
+/// An error of the system.
+pub fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    Ok(rustix::fs::chmod(path, Mode::from_raw_mode(mode))?)
 }
 
 /// The machine's file systems.
@@ -387,7 +395,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        let file = private().read(true).write(true).create_new(true).open(path)?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -421,7 +429,7 @@ impl Disk for RealDisk {
         }
         let parent = dir.parent().unwrap_or(Path::new("/"));
         self.create_dir(parent)?;
-        match fs::create_dir(dir) {
+        match DirBuilder::new().mode(0o700).create(dir) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
@@ -443,8 +451,7 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = private().read(true).write(true).create(true).truncate(false).open(path)?;
         retry_lock(|| Ok(file.try_lock()?))?;
         Ok(Box::new(RealLock { _file: file }))
     }
@@ -508,6 +515,13 @@ impl RealFile {
             let _ = rustix::fs::fadvise(&self.0, range.start, Some(length), advice);
         }
     }
+}
+
+/// A umask would not do: it also applies to the socket for clients, and to a program that embeds the server.
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
 }
 
 fn retry_interrupted(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {

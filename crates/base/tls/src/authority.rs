@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::disk::{Disk, RealDisk, create_private_file, replace_file};
+use beanpole_system::disk::{Disk, RealDisk, create_private_file, replace_file, set_mode};
 use beanpole_system::random;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
@@ -150,6 +150,8 @@ impl Authority {
         };
         let list = params.signed_by(&self.issuer).and_then(|list| list.pem()).map_err(of(&path))?;
         replace_file(&RealDisk, &self.dir, REVOKED, list.as_bytes())
+            // The list is public, and a server of another user that reads it here must see each revocation.
+            .map(|()| drop(set_mode(&path, 0o644)))
             .map_err(|error| FileError::new(&path, error))
     }
 }

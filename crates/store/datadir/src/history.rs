@@ -99,6 +99,8 @@ impl History {
             disk.remove_dir_all(&dir)?;
             open()
         });
+        // sled follows the umask.
+        beanpole_wal::privacy::tighten_part(&dir);
         match database {
             Ok(database) => Self { dir, database: Some(database) },
             Err(error) => {

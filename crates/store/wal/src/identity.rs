@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
-use crate::lock;
+use crate::{lock, privacy};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, replace_file};
 
@@ -70,7 +70,7 @@ pub fn is_there(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
 }
 
 impl DataDirectory {
-    /// Opens and locks the directory. An empty or missing one is given to `newcomer`, unless
+    /// Opens and locks the directory, and closes it to other users. An empty or missing one is given to `newcomer`, unless
     /// `must_exist`.
     ///
     /// # Errors
@@ -105,6 +105,9 @@ impl DataDirectory {
                 new
             }
         };
+        if let Some(real) = disk.machine_path(path) {
+            privacy::tighten(&real);
+        }
         Ok(Self { disk, path: path.to_path_buf(), identity, lock })
     }
 

@@ -12,6 +12,7 @@ pub mod founding;
 pub mod identity;
 pub mod lock;
 mod owner;
+pub mod privacy;
 pub mod reserve;
 pub mod search;
 pub mod short_lives;
