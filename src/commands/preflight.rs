@@ -10,6 +10,7 @@ use super::exit::say;
 use beanpole_config::Config;
 use beanpole_server::Address;
 use beanpole_system::disk::RealDisk;
+use beanpole_system::named_path;
 use beanpole_wal::identity;
 
 /// Changes nothing, and binds no port, because the server may be running.
@@ -21,10 +22,11 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
     if let Some(dir) = &config.server.data_dir {
         if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
             found.push(format!("{} is not a directory", file.display()));
-        } else if config.server.must_exist
-            && matches!(identity::is_there(&RealDisk, dir), Ok(false))
-        {
-            found.push(format!("must_exist is set, but {} has no data", dir.display()));
+        } else if matches!(identity::is_there(&RealDisk, dir), Ok(false)) {
+            if config.server.must_exist {
+                found.push(format!("must_exist is set, but {} has no data", dir.display()));
+            }
+            found.extend(named_path::check(dir).err().map(|error| error.to_string()));
         }
     }
     let listeners = listeners(config, member_listen);

@@ -21,6 +21,7 @@ fn names(dir: &Path) -> Vec<String> {
 fn keep_removes_only_older_backups_of_the_same_cluster() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, other, all] = ["data", "other", "backups"].map(|name| scratch.path().join(name));
+    fs::create_dir(&all).unwrap();
     let mut servers = [&data, &other].map(|dir| server(Target::Beanpole, dir, &[]));
     run_well(&["backup"], &[("-b", &other), ("--to", &all.join("n1"))]);
     for name in ["n9", "n8.tar", "n7", "n6"] {
@@ -104,6 +105,7 @@ fn keep_spares_a_later_backup_of_the_same_entry_and_sweeps_old_leftovers() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
     let _server = server(Target::Beanpole, &data, &[]);
+    fs::create_dir(&all).unwrap();
     for name in ["new2", "killed", "running", "beanpole-unpacked-1"] {
         run_well(&["backup"], &[("-b", &data), ("--to", &all.join(name))]);
     }
@@ -126,6 +128,7 @@ fn keep_spares_a_later_backup_of_the_same_entry_and_sweeps_old_leftovers() {
 fn of_concurrent_backups_to_one_archive_a_valid_one_remains() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
+    fs::create_dir(&all).unwrap();
     let (_server, to) = (server(Target::Beanpole, &data, &[]), all.join("new.tar"));
     for _ in 0..5 {
         let back_up = || run(&["backup"], &[("-b", &data), ("--to", &to)]);
@@ -153,6 +156,7 @@ fn a_failed_backup_leaves_no_directory_among_the_others() {
 #[test]
 fn the_nightly_backup_spares_one_that_an_operator_has_named() {
     let (host, _server) = Machine::created("");
+    fs::create_dir(host.path("all")).unwrap();
     for to in [
         "before-upgrade",
         "2026-01-31",

@@ -22,7 +22,8 @@ fn a_check_names_what_would_fail_or_be_exposed() {
     fs::write(host.path("file"), "data_dir = '/configured'").unwrap();
     for (common, risky, safe, words) in [
         ("-u", "no-such-user", "root", "the user no-such-user does not exist"),
-        ("-b", "file/jobs", "new/jobs", "file is not a directory"),
+        ("-b", "file/jobs", "new", "file is not a directory"),
+        ("-b", "new/jobs", "new", "new does not exist"),
         ("-b new", "--must-exist", "-V", "new has no data"),
         ("--metrics 11300 -l", "0.0.0.0", "127.0.0.2", "listen and metrics both use port 11300"),
         ("--config file", "-V", "-b new", "is /exported, not /configured"),

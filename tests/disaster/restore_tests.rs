@@ -85,6 +85,7 @@ fn a_large_tokens_file_does_not_cost_a_backup_its_keys() {
 #[test]
 fn a_backup_without_keys_does_not_displace_one_with_them() {
     let (member, _server) = Machine::created("");
+    fs::create_dir(member.path("backups")).unwrap();
     member.output(&format!("backup --to backups/1 {MEMBER}"));
     // The running server does not read this file again, except for a backup.
     fs::remove_file(member.data().join("credentials/ca.key")).unwrap();

@@ -74,6 +74,7 @@ fn keep_removes_the_unverified_copies_of_its_series_that_an_earlier_release_has_
     let host = Machine::new();
     let _server = server(Target::Beanpole, &host.path("data"), &[]);
     let (failed, recent, annotated, foreign) = ("all/n1", "all/n2", "all/n3", "all/other");
+    fs::create_dir(host.path("all")).unwrap();
     for dir in [failed, recent, annotated, foreign] {
         host.output(&format!("backup -b data --to {dir}"));
         fs::remove_file(host.path(dir).join("backup.json")).unwrap();
@@ -150,6 +151,7 @@ fn the_nightly_backup_does_not_copy_a_trial_restore() {
 #[test]
 fn the_backup_that_a_restore_suggests_is_the_newest() {
     let (member, _server) = Machine::created("");
+    fs::create_dir(member.path("all")).unwrap();
     for name in ["b", "c", "a"] {
         member.output(&format!("backup --to all/{name}"));
     }

@@ -169,7 +169,9 @@ fn a_running_agent_does_not_block_a_join_in_its_emptied_directory() {
 }
 
 #[test]
-fn a_data_directory_may_be_named_through_a_missing_one() {
+fn a_data_directory_that_is_named_through_a_missing_one_is_refused() {
     let machine = Machine::new();
-    let _server = machine.start(&machine.on_loopback("cluster create -b missing/../data"), CREATED);
+    let line = machine.on_loopback("cluster create -b missing/../data");
+    machine.expect_harmless_refusal(&line, "missing/.. does not exist");
+    assert!(!machine.path("missing").exists() && !machine.path("data").exists());
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::error::DemoError;
 use beanpole_config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, create_private_file, replace_file};
+use beanpole_system::named_path;
 use beanpole_system::text::hex;
 
 /// How many members there are.
@@ -76,7 +77,7 @@ impl Layout {
         if dir.to_str().is_none() {
             return Err(DemoError::NotUtf8(dir));
         }
-        RealDisk.create_dir(&dir).map_err(io_error("create", &dir))?;
+        named_path::create_dir(&RealDisk, &dir).map_err(io_error("create", &dir))?;
         let lock = lock(&dir)?;
         let secret = dir.join("secret");
         make_secret(&secret).map_err(io_error("create", &secret))?;

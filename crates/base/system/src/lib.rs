@@ -16,6 +16,7 @@ pub mod histogram;
 pub mod lines;
 pub mod listener;
 pub mod memory;
+pub mod named_path;
 pub mod net;
 pub mod offload;
 pub mod open_files;

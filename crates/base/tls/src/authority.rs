@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::disk::{Disk, RealDisk, create_private_file, replace_file, set_mode};
+use beanpole_system::disk::{RealDisk, create_private_file, replace_file, set_mode};
+use beanpole_system::named_path;
 use beanpole_system::random;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
@@ -54,7 +55,7 @@ impl Authority {
     }
 
     fn begin(dir: &Path, days: u32, now: Duration) -> Result<Self, FileError> {
-        RealDisk.create_dir(dir).map_err(|error| FileError::new(dir, error))?;
+        named_path::create_dir(&RealDisk, dir).map_err(|error| FileError::new(dir, error))?;
         let params = ca_params(DAY * days, now);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(of(dir))?;
         let certificate = params.self_signed(&key).map_err(of(dir))?;

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::FlockOperation;
 
 use super::error::{SetupError, cannot};
-use super::files::lock_dir;
-use beanpole_system::disk::{Disk, RealDisk};
+use super::files::{create_dir, lock_dir};
 
 /// Excludes other setup commands, empty peers and restores until it is dropped.
 #[derive(Debug)]
@@ -25,7 +24,7 @@ impl DirectoryLock {
     /// It is locked, or cannot be created.
     pub(crate) fn take(dir: &Path) -> Result<Self, SetupError> {
         let created = dir.ancestors().take_while(|it| !it.exists()).map(Path::to_owned).collect();
-        RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
+        create_dir(dir)?;
         match lock_dir(dir, FlockOperation::NonBlockingLockExclusive) {
             Ok(locked) => Ok(Self { locked, created }),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {

@@ -11,6 +11,7 @@ use rustix::fs::{FlockOperation, Mode, OFlags};
 use super::error::{SetupError, cannot};
 use super::open_dir::OpenDir;
 use beanpole_system::disk::{Disk, RealDisk, read_small_file};
+use beanpole_system::named_path;
 use beanpole_system::text::decode;
 
 /// The largest file, bytes.
@@ -97,8 +98,31 @@ fn found(read: io::Result<String>, path: &Path) -> Result<Option<String>, SetupE
     }
 }
 
+/// The directory `name` among this user's state: below `$XDG_STATE_HOME/beanpole` or `~/.local/state/beanpole`.
+pub fn state_dir(name: &str) -> Option<PathBuf> {
+    let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    Some(
+        state
+            .or_else(|| Some(std::env::home_dir()?.join(".local/state")))?
+            .join("beanpole")
+            .join(name),
+    )
+}
+
+/// Creates `dir` by the rule of [`named_path`], unless it has contents. Only a default directory gets its parents too.
+pub(crate) fn create_dir(dir: &Path) -> Result<(), SetupError> {
+    if RealDisk.list(dir).is_ok_and(|names| !names.is_empty()) {
+        return Ok(());
+    }
+    let created = match state_dir("").is_some_and(|state| dir.starts_with(state)) {
+        true => named_path::require_mounted(dir).and_then(|()| RealDisk.create_dir(dir)),
+        false => named_path::create_dir(&RealDisk, dir),
+    };
+    created.map_err(cannot("create", dir))
+}
+
 pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
-    RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
+    create_dir(dir)?;
     match rustix::fs::fchmod(OpenDir::open(dir).map_err(cannot("open", dir))?, Mode::RWXU) {
         // The root of a container's volume often belongs to another user. Each secret is a private file anyway.
         Ok(()) | Err(rustix::io::Errno::PERM) => Ok(()),

@@ -9,7 +9,7 @@ use nix::unistd::{Uid, User};
 
 use super::configuration;
 use super::error::{SetupError, cannot};
-use super::files::{Directory, find_text, replace_private};
+use super::files::{Directory, find_text, replace_private, state_dir};
 use super::open_dir::OpenDir;
 use super::rotation_files::ROTATION;
 use beanpole_tls::KeyFiles;
@@ -150,17 +150,6 @@ impl Service {
         let owned = OpenDir::open(dir).and_then(|dir| dir.give_to(user, group));
         owned.map_err(cannot("change the owner of", dir))
     }
-}
-
-/// The directory `name` among this user's state: below `$XDG_STATE_HOME/beanpole` or `~/.local/state/beanpole`.
-pub fn state_dir(name: &str) -> Option<PathBuf> {
-    let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
-    Some(
-        state
-            .or_else(|| Some(std::env::home_dir()?.join(".local/state")))?
-            .join("beanpole")
-            .join(name),
-    )
 }
 
 /// The files of a member. Both paths are absolute.

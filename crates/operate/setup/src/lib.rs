@@ -34,11 +34,11 @@ pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
 pub use error::SetupError;
-pub use files::replace_private;
+pub use files::{replace_private, state_dir};
 #[cfg(any(test, feature = "model"))]
 pub use host::model;
 pub use host::{Applied, Choices, HostLock, Keys, Plan};
-pub use layout::{Layout, Service, state_dir};
+pub use layout::{Layout, Service};
 pub use profile::Profile;
 pub use rotation_files::RotationFiles;
 pub use startup::{establish, found, has_peers, join, recovery_key, wait_until_serving};

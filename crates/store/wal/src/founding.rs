@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use crate::identity::{
-    FORMAT_NEWEST, Identity, PARTS, UNFINISHED, is_there, lock, refuse_foreign_data, write,
+    FORMAT_NEWEST, Identity, PARTS, UNFINISHED, create, is_there, lock, refuse_foreign_data, write,
 };
 use beanpole_system::disk::{Disk, DiskLock, remove_if_there, replace_file};
 
@@ -28,7 +28,7 @@ impl Founding {
     /// When the directory has other data or is in use, or an error of the disk.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, StorageError> {
         refuse_data(&*disk, path)?;
-        disk.create_dir(path).context(Part::Directory, "create", path)?;
+        create(&*disk, path)?;
         let lock = lock(&*disk, path)?;
         // Again under the lock: a server may have started here meanwhile.
         refuse_data(&*disk, path)?;

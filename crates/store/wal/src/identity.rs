@@ -13,6 +13,7 @@ use crate::error::{Context, Fault, Part, StorageError};
 use crate::{lock, privacy};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, replace_file};
+use beanpole_system::named_path;
 
 const NAME: &str = "identity";
 /// Marks a directory that [`Founding`](crate::founding::Founding) has not finished.
@@ -87,8 +88,8 @@ impl DataDirectory {
             if must_exist {
                 return Err(Part::Directory.fault(path, Fault::Empty));
             }
+            create(&*disk, path)?;
         }
-        disk.create_dir(path).context(Part::Directory, "create", path)?;
         let lock = lock(&*disk, path)?;
         // Read again under the lock: another server may have started here meanwhile.
         let identity = match read(&*disk, path)? {
@@ -186,6 +187,14 @@ impl DataDirectory {
     }
 }
 
+/// Creates the directory for a new queue, if it is missing.
+///
+/// # Errors
+/// Its parent is missing, its volume is not mounted, or an error of the disk.
+pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+    named_path::create_dir(disk, path).context(Part::Directory, "create", path)
+}
+
 /// Refuses a directory without an identity that has data.
 ///
 /// # Errors
@@ -214,12 +223,15 @@ pub fn refuse_foreign_data(disk: &dyn Disk, path: &Path) -> Result<(), StorageEr
 ///
 /// # Errors
 ///
-/// It is in use, belongs to another user, or is empty despite `must_exist`. Other problems are left to
+/// It is in use, belongs to another user, must not be created, or is empty despite `must_exist`. Other problems are left to
 /// [`DataDirectory::open`].
 pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageError> {
-    if must_exist && matches!(is_there(&RealDisk, path), Ok(false)) {
-        refuse_foreign_data(&RealDisk, path)?;
-        return Err(Part::Directory.fault(path, Fault::Empty));
+    if matches!(is_there(&RealDisk, path), Ok(false)) {
+        if must_exist {
+            refuse_foreign_data(&RealDisk, path)?;
+            return Err(Part::Directory.fault(path, Fault::Empty));
+        }
+        named_path::check(path).context(Part::Directory, "create", path)?;
     }
     let file = path.join(lock::NAME);
     let probed = lock::probe(path);

@@ -10,6 +10,7 @@ use super::note::BackupNote;
 use beanpole_datadir::OpenFile;
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_system::draft::DraftFile;
+use beanpole_system::named_path;
 use beanpole_wal::background::PIECE_BYTES_MAX;
 
 /// Where a backup goes.
@@ -35,7 +36,7 @@ impl<'a> Target<'a> {
         if to == Path::new(STANDARD_STREAM) {
             return Ok(Self::Archive(ArchiveWriter::new(out, now_ms / 1000)));
         }
-        disk.create_dir(to).map_err(failed("create", to))?;
+        named_path::create_dir(&**disk, to).map_err(failed("create", to))?;
         if !disk.list(to).map_err(failed("list", to))?.is_empty() {
             return Err(BackupError::NotEmpty(to.to_owned()));
         }

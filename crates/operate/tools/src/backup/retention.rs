@@ -18,6 +18,7 @@ use super::saving::{is_tar_name, parent};
 use beanpole_admin::table::utc;
 use beanpole_datadir::DataFile;
 use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
+use beanpole_system::named_path;
 use beanpole_system::progress::say;
 
 /// How many names are tried for backups that begin within one second.
@@ -39,7 +40,7 @@ pub(super) fn destination(to: &Path) -> Result<PathBuf, BackupError> {
     }
     let time = utc(wall_ms()).replace(':', "").replace(' ', "-");
     let later = (2..NAMES_MAX).map(|number| to.join(format!("{time}-{number}")));
-    RealDisk.create_dir(to).map_err(failed("create", to))?;
+    named_path::create_dir(&RealDisk, to).map_err(failed("create", to))?;
     for path in [to.join(&time)].into_iter().chain(later) {
         // This claims the name against other hosts with the same schedule.
         match rustix::fs::mkdir(&path, Mode::RWXU) {

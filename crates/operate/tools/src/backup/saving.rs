@@ -17,6 +17,7 @@ use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_protocol::admin::Request;
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::draft::DraftFile;
+use beanpole_system::named_path;
 use beanpole_system::task;
 use beanpole_wal::background::PIECE_BYTES_MAX;
 
@@ -130,7 +131,7 @@ fn tar_file(asker: &Asker<'_>, to: &Path, is_stale: bool) -> Result<Saved, Backu
     };
     require_new()?;
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(RealDisk), parent(to));
-    disk.create_dir(dir).map_err(failed("create", dir))?;
+    named_path::check(to).map_err(failed("create", to))?;
     // Another command may be writing to the same name.
     let own = Unpacked::empty(dir)?;
     let path = own.dir.join("draft");

@@ -76,8 +76,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Stores jobs in this directory, which is created if necessary. Default: jobs are in memory only, and are lost
-    /// when the server stops.
+    /// Stores jobs in this directory, which is created if necessary. Its parent must exist. Default: jobs are in memory
+    /// only, and are lost when the server stops.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.settings.data_dir = Some(dir.into());
         self

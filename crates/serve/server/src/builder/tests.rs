@@ -52,7 +52,7 @@ async fn ask(server: &Server, command: &str) -> String {
 #[tokio::test]
 async fn a_job_survives_a_restart_on_the_same_port_and_directory() {
     let scratch = tempfile::tempdir().unwrap();
-    let dir = scratch.path().join("new/jobs");
+    let dir = scratch.path().join("jobs");
     let first = builder().data_dir(&dir).start().await.unwrap();
     assert_eq!(ask(&first, "put 0 0 60 2\r\nhi\r\n").await, "INSERTED 1\r\n");
     let address = first.client_address().to_owned();

@@ -202,7 +202,7 @@ impl Lifecycle {
             .map_err(OpenError::from)
             .map_err(StartError::from)?;
         self.board.enter(PHASE_WAITING);
-        disk.create_dir(dir).map_err(ServerError::cannot("create the data directory"))?;
+        identity::create(disk, dir).map_err(OpenError::from).map_err(StartError::from)?;
         let _lock = identity::lock(disk, dir).map_err(OpenError::from).map_err(StartError::from)?;
         self.write_port_file(&ports.plain);
         let port = ports.members.as_ref().expect("a member has a port for the others");
