@@ -15,9 +15,9 @@ replicas: 3
 # text of at least 32 bytes. Without it, the chart generates one, which needs `helm install` and not `helm template`.
 existingSecret: ""
 
-# Whether empty volumes form a new cluster. Set it to false after the installation: the loss of all volumes then stops
-# the queue until you restore it, instead of starting an empty one.
-form: true
+# Whether empty volumes form a new cluster. By default they do only until the first `helm upgrade`. The loss of all volumes
+# then stops the queue until you restore it. `helm template` cannot tell an upgrade: with it, set false after the installation.
+form: null
 
 # After the loss of a majority of the volumes, the word from the survivor's log.
 recover: ""

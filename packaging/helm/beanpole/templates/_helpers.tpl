@@ -31,6 +31,11 @@ members{{ if .Values.agent.enabled }} agent{{ end }}{{ if .Values.backup.enabled
 {{- range $name, $allow := .Values.sidecars }}{{ if $allow }} sidecar-{{ $name }}{{ end }}{{ end }}
 {{- end }}
 
+{{/* After the installation, empty volumes mean that the jobs are lost. */}}
+{{- define "beanpole.form" -}}
+{{- if kindIs "bool" .Values.form }}{{ .Values.form }}{{ else }}{{ and .Release.IsInstall (not .Values.restore.claim) }}{{ end }}
+{{- end }}
+
 {{- define "beanpole.domain" -}}
 {{ include "beanpole.name" . }}-members.{{ .Release.Namespace }}.svc
 {{- end }}

@@ -12,7 +12,7 @@ data:
     {{- end }}
     ]
     secret_file = "members"
-    form = {{ .Values.form }}
+    form = {{ include "beanpole.form" . }}
     {{- with .Values.recover }}
     recover = {{ toJson . }}
     {{- end }}
