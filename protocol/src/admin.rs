@@ -219,6 +219,11 @@ pub enum Request {
     Confirm,
     /// Name the agents that reach no other member than this one.
     DependentAgents,
+    /// Make a link to the console that this server serves. The answer is [`Reply::Done`] with its URL.
+    ConsoleLink {
+        /// The ids of the users on the server's host who may open it.
+        users: Vec<u32>,
+    },
 }
 
 /// A request that a member answers without asking others.

@@ -18,7 +18,7 @@ Set up a cluster:
 
 Work with it:
   beanpole tube      Inspect and edit tubes and jobs, and set rules
-  beanpole console   Serve the web console on this machine
+  beanpole console   Print a login link for the web console
   beanpole top       Show problems, rates and tubes in the terminal
   beanpole token     Create, list, change and revoke tokens
   beanpole monitor   Serve the metrics of all members to Prometheus

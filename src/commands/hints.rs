@@ -4,8 +4,6 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
 
-use super::console::HOW_TO_LOG_IN;
-
 /// `words` are the arguments that have caused the error.
 pub(super) fn with_hint(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     if let Some(hint) = hint(&error, words) {
@@ -33,9 +31,6 @@ fn hint(error: &clap::Error, words: &[OsString]) -> Option<String> {
                         .to_owned()
                 }
             })
-        }
-        ("console", "-b" | "--data-dir" | "--config") => {
-            Some(format!("the console needs a profile, even on a member. {HOW_TO_LOG_IN}"))
         }
         _ => None,
     }

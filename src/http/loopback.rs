@@ -15,19 +15,14 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::connections::{Slot, accept_all};
-use super::port::{REQUEST_BYTES_MAX, plain};
-use beanpole_console::is_local;
+use super::port::{FOREIGN_HOST, REQUEST_BYTES_MAX, plain};
+use beanpole_console::names_foreign_host;
 
 /// The time for a request. It includes a connection to a member.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 
 /// What a [`LoopbackPort`] serves.
 pub(crate) trait Site: Send + Sync + 'static {
-    /// Why the connection from `peer` to `own` gets nothing, if that is so.
-    fn denial(&self, _own: SocketAddr, _peer: SocketAddr) -> Option<&'static str> {
-        None
-    }
-
     fn answer(
         &self,
         request: Request<Incoming>,
@@ -60,30 +55,18 @@ impl LoopbackPort {
 
     /// Never completes.
     pub(crate) async fn serve(self, site: impl Site) {
-        let (site, own) = (Arc::new(site), self.address);
-        let connection =
-            move |stream, peer, slot| serve(Arc::clone(&site), stream, own, peer, slot);
+        let site = Arc::new(site);
+        let connection = move |stream, peer, slot| serve(Arc::clone(&site), stream, peer, slot);
         accept_all(&self.listener, REQUEST_LIMIT, connection).await;
     }
 }
 
 /// Answers one request.
-async fn serve<S: Site>(
-    site: Arc<S>,
-    stream: TcpStream,
-    own: SocketAddr,
-    peer: SocketAddr,
-    slot: Slot,
-) {
+async fn serve<S: Site>(site: Arc<S>, stream: TcpStream, peer: SocketAddr, slot: Slot) {
     let (site, slot) = (&*site, &slot);
     let answering = service_fn(move |request: Request<Incoming>| async move {
-        // Any other name could be a web page's own, which its DNS server has pointed here.
-        let denial = match is_local(peer.ip(), request.headers()) {
-            true => site.denial(own, peer),
-            false => Some("the host must be localhost, 127.0.0.1 or [::1]"),
-        };
-        if let Some(why) = denial {
-            return Ok(plain(StatusCode::FORBIDDEN, why));
+        if names_foreign_host(request.headers()) {
+            return Ok(plain(StatusCode::FORBIDDEN, FOREIGN_HOST));
         }
         slot.acquire().await;
         Ok::<_, Infallible>(site.answer(request, peer).await)

@@ -4,7 +4,7 @@
 //! hangs or the server is busy. `port` answers requests, and `connections` bounds them.
 //!
 //! `loopback` is the port of two commands on other hosts: `beanpole console` serves `own_console` there, and
-//! `beanpole monitor` serves `scrapes`.
+//! `beanpole monitor` serves `scrapes`. `users` tells a console without a password who is at the other end.
 
 mod connections;
 mod loopback;
@@ -13,6 +13,7 @@ mod port;
 mod scrapes;
 #[cfg(test)]
 mod tests;
+mod users;
 
 pub(crate) use connections::CONNECTIONS_MAX;
 pub(crate) use loopback::LoopbackPort;
@@ -20,3 +21,4 @@ pub(crate) use own_console::OwnConsole;
 pub use port::MetricsPort;
 pub(crate) use port::include_file_metrics;
 pub(crate) use scrapes::Scrapes;
+pub(crate) use users::link_users;

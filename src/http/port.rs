@@ -1,8 +1,9 @@
 //! The HTTP server.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -16,9 +17,10 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 
 use super::connections::{Slot, accept_all};
+use super::users::owner;
 use crate::reload;
-use beanpole_console::{self as console, Console};
-use beanpole_metrics::{Board, Family, Format, Selection};
+use beanpole_console::{self as console, Console, Peer, names_foreign_host};
+use beanpole_metrics::{Board, ConsoleLinks, Family, Format, Selection};
 use beanpole_server::TlsConfig;
 use beanpole_server::access::{Access, CertificateRefusal, Names};
 use beanpole_system::task;
@@ -32,11 +34,15 @@ pub(super) const REQUEST_BYTES_MAX: usize = 8 << 10;
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// Health checks. They reveal only the phase, and a kubelet has no client certificate, so they are
-/// exempt from `tls_only` and `tls_verify_clients`.
+/// exempt from `tls_only` and `tls_verify_clients`. They also answer every host name, because a refusal would
+/// restart a healthy server.
 const PROBE_PATHS: [&str; 2] = ["/livez", "/readyz"];
 
 /// The other paths that do not belong to the console.
 const METRICS_PATHS: [&str; 2] = ["/metrics", "/metrics/tubes"];
+
+/// The answer to a request on loopback for a name that a web page could have pointed here.
+pub(super) const FOREIGN_HOST: &str = "on loopback, the host must be localhost or an IP address";
 
 /// What the port shows.
 struct Shown {
@@ -46,6 +52,29 @@ struct Shown {
     names: Option<Arc<Names>>,
     allows_plaintext: bool,
     denials: Throttle,
+}
+
+/// Makes the links that `beanpole console` prints for a server's console.
+struct Links {
+    console: Arc<Console>,
+    address: SocketAddr,
+}
+
+impl ConsoleLinks for Links {
+    fn link_for(&self, users: Vec<u32>) -> String {
+        let mut address = self.address;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        // The server's own host never needs TLS.
+        format!("http://{address}{}", self.console.login_path(users))
+    }
+}
+
+impl fmt::Debug for Links {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Links")
+    }
 }
 
 /// The port for metrics and health checks, which does not answer yet.
@@ -113,15 +142,19 @@ impl MetricsPort {
         };
         let scheme = if tls.is_some() { "https" } else { "http" };
         include_file_metrics(&board, tls.clone());
-        let has_console = console.is_some();
+        let has_link = console.as_ref().map(|it| it.has_link());
+        if let Some(console) = console.clone() {
+            board.set_console(Links { console, address });
+        }
         let (names, allows_plaintext, denials) =
             (self.names, self.allows_plaintext, Throttle::default());
         let shown = Arc::new(Shown { board, tls, console, names, allows_plaintext, denials });
         let work = move || task::block_on(&runtime, accept(&listener, &shown));
         thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
         tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
-        if has_console {
-            tracing::info!(target: "beanpole", "the console is at {scheme}://{address}/");
+        if let Some(has_link) = has_link {
+            let login = if has_link { ", and `beanpole console` prints a login link" } else { "" };
+            tracing::info!(target: "beanpole", "the console is at {scheme}://{address}/{login}");
         }
         Ok(())
     }
@@ -133,13 +166,19 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
     }
     let shown = Arc::clone(shown);
     let connection = move |stream: tokio::net::TcpStream, peer, slot| async move {
-        serve(stream.into(), peer, &shown, &slot).await;
+        let Ok(own) = stream.local_addr() else { return };
+        serve(stream.into(), (own, peer), &shown, &slot).await;
     };
     accept_all(listener, REQUEST_LIMIT, connection).await;
 }
 
 /// Answers one request. hyper itself refuses those that are too long or no HTTP.
-async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot) {
+async fn serve(
+    mut stream: Stream,
+    (own, peer): (SocketAddr, SocketAddr),
+    shown: &Shown,
+    slot: &Slot,
+) {
     let Shown { board, tls, console, names, allows_plaintext, denials } = shown;
     if let Some(config) = tls
         && let Err(error) = encrypt_if_asked(&mut stream, config).await
@@ -149,12 +188,20 @@ async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot)
     let denial =
         tls.as_ref().filter(|_| !allows_plaintext).and_then(|config| denial(&stream, config));
     let certified = names.as_ref().map_or(Ok(None), |names| names.of_certificate(&stream));
-    let is_encrypted = stream.is_encrypted();
+    let (is_encrypted, is_from_here) = (stream.is_encrypted(), stream.is_from_here());
+    // With TLS, the browser has already checked the name against the certificate.
+    let checks_host = own.ip().to_canonical().is_loopback() && !is_encrypted;
     let answering = service_fn(async |request: Request<Incoming>| {
-        let is_probe = PROBE_PATHS.contains(&request.uri().path());
+        let path = request.uri().path();
+        let is_probe = PROBE_PATHS.contains(&path);
+        let console = console.as_ref().filter(|_| !is_probe && !METRICS_PATHS.contains(&path));
         if !is_probe {
+            // Reverse proxies pass on their own name, and a web page has neither the password nor the cookie.
+            let has_password = console.is_some_and(|it| !it.has_link());
+            let is_foreign = checks_host && !has_password && names_foreign_host(request.headers());
+            let denial = denial.or(is_foreign.then_some(FOREIGN_HOST));
             let denial = denial.map(|why| (StatusCode::FORBIDDEN, why.to_owned()));
-            let denial = denial.or_else(|| token_denial(&certified, request.uri().path()));
+            let denial = denial.or_else(|| token_denial(&certified, path));
             if let Some((status, why)) = denial {
                 if let Some(suppressed) = denials.due() {
                     tracing::warn!(address = %peer, suppressed, "HTTP request denied: {why}");
@@ -163,12 +210,10 @@ async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot)
             }
             slot.acquire().await;
         }
-        Ok::<_, Infallible>(match console {
-            Some(console) if !is_probe && !METRICS_PATHS.contains(&request.uri().path()) => {
-                console::answer(console, request, peer.ip(), is_encrypted).await
-            }
-            _ => answer(&request, board).await,
-        })
+        let Some(console) = console else { return Ok(answer(&request, board).await) };
+        let user = (console.has_link() && is_from_here).then(|| owner(peer, own)).flatten();
+        let peer = Peer { ip: peer.ip(), is_encrypted, user };
+        Ok::<_, Infallible>(console::answer(console, request, peer).await)
     });
     let served = http1::Builder::new()
         .keep_alive(false)

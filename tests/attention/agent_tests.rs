@@ -7,7 +7,8 @@ use beanpole_testbed::Hosts;
 use rustix::process::Signal;
 
 use super::scene::{Scene, listed};
-use crate::metrics::{get, get_until};
+use crate::console::Visitor;
+use crate::metrics::get_until;
 use crate::support::{
     CREATED, Client, JOINED, MEMBER, Machine, PATIENCE, left_out, now, wait_for_log, wait_until,
 };
@@ -33,7 +34,7 @@ fn a_job_that_is_too_big_for_an_agent_counts_at_a_member() {
     for line in ["cluster status", "top --once --every 1"] {
         wait_for_log(|| member.output(&format!("{line} {MEMBER}")), "for these reasons: job size");
     }
-    wait_for_log(|| get(member.port + 80, "/").body, "for these reasons: job size");
+    wait_for_log(|| Visitor::at(&member).get("/").body, "for these reasons: job size");
 }
 
 #[test]

@@ -14,10 +14,11 @@ use beanpole_protocol::admin::{
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_testbed::manual::repository_file;
 use futures_util::future::BoxFuture;
-use rustix::process::Signal;
+use rustix::process::{Signal, geteuid};
 use serde_json::json;
 
 use super::scene::{Scene, listed, raised};
+use crate::console::Visitor;
 use crate::metrics::{get, promtool};
 use crate::support::{MEMBER, Machine};
 
@@ -67,9 +68,10 @@ fn expect_in_all_views(problems: &[&str], advice: &[&str]) {
     });
     let port = host.port + 80;
     let http = MetricsPort::bind(&format!("127.0.0.1:{port}")).expect("the port is free");
-    http.start(board, None, Some(console)).expect("a thread can start");
+    http.start(Arc::clone(&board), None, Some(console)).expect("a thread can start");
 
-    let (page, kinds) = (get(port, "/").body, problems.iter().chain(advice));
+    let link = board.console().expect("it has started").link_for(vec![geteuid().as_raw()]);
+    let (page, kinds) = (Visitor::by_link(&link).get("/").body, problems.iter().chain(advice));
     assert_eq!(page.contains("No problems detected"), problems.is_empty(), "{page}");
     for view in [page, host.output("cluster status -b ."), host.output("top --once --every 1 -b .")]
     {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::console::Visitor;
 use crate::metrics::get;
 use crate::support::{MEMBER, Machine, PATIENCE, Process, wait_for_log, wait_until};
 
@@ -33,7 +34,7 @@ impl Scene {
         wait_for_log(in_metrics, &format!("{expected:?}"));
         wait_until(&format!("all views have {kinds:?}"), PATIENCE, || {
             let top = member.json(&format!("top --once {MEMBER}"));
-            let console = get(member.port + 80, "/").body;
+            let console = Visitor::at(member).get("/").body;
             let in_console = console
                 .split("<b>")
                 .filter_map(|it| Some(it.split_once("):</b>")?.0.split_once(" (")?.1));

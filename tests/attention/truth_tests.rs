@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use tokio::io::AsyncWriteExt;
 
 use super::scene::Scene;
+use crate::console::Visitor;
 use crate::metrics::get;
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -45,7 +46,7 @@ fn an_empty_list_of_failed_jobs_leads_to_those_that_a_framework_has_deleted() {
     }
     let (hint, page) = (
         member.run(&format!("tube failed {MEMBER}")).stderr,
-        get(member.port + 80, "/failed").body,
+        Visitor::at(&member).get("/failed").body,
     );
     assert!(
         hint.contains("failed_jobs")
@@ -59,7 +60,7 @@ fn an_empty_list_of_failed_jobs_leads_to_those_that_a_framework_has_deleted() {
     for list in [
         member.output(command),
         run("tube finished --class broken"),
-        get(member.port + 80, link).body,
+        Visitor::at(&member).get(link).body,
     ] {
         assert!(list.contains("BrokenJob") && !list.contains("GoodJob"), "{list}");
     }
@@ -88,7 +89,7 @@ fn a_member_that_was_just_cut_off_warns_in_every_answer() {
             });
         }
         scope.spawn(|| {
-            assert!(get(member.port + 80, "/job?id=1").body.contains("may be out of date"))
+            assert!(Visitor::at(member).get("/job?id=1").body.contains("may be out of date"))
         });
         let ended = member.run(&format!("cluster status --fail-on problem {MEMBER}"));
         assert!(
@@ -155,7 +156,7 @@ fn the_console_keeps_its_observations_apart_from_the_list() {
     for line in ["tube put mail x", "tube bury mail --yes", "cluster dismiss failed-jobs"] {
         member.output(&format!("{line} {MEMBER}"));
     }
-    let page = get(member.port + 80, "/").body;
+    let page = Visitor::at(&member).get("/").body;
     let (list, rest) = page.split_once("<h2>Observations</h2>").unwrap();
     assert!(list.contains("Advice (backup)") && !list.contains("notice warn"), "{list}");
     assert!(rest.contains("1 job buried"), "{rest}");

@@ -58,8 +58,8 @@ fn a_job_id_in_the_place_of_a_tube_leads_to_the_flag() {
 #[test]
 fn a_console_that_cannot_start_names_the_next_step() {
     let host = Machine::new();
-    for line in ["console", "console -b data", "console --data-dir=data", "console --config file"] {
-        expect_words(&host, line, "\"beanpole cluster invite --admin NAME\"");
+    for words in ["\"beanpole cluster invite --admin NAME\"", "-b DIR"] {
+        expect_words(&host, "console", words);
     }
     expect_words(&host, "--console --check-config", "--metrics 11380, or set metrics = \"11380\"");
     host.output("--console --check-config --metrics 11380");

@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use super::{PASSWORD, Visitor, flags, guarded, put, start};
-use crate::metrics::{get, port, send};
-use crate::support::{Server, ServerOptions, Target, now, run_to_end};
+use crate::metrics::{get, send};
+use crate::support::{ServerOptions, Target, now, run_to_end};
 
 /// Pages of the console.
 const PAGES: [&str; 12] = [
@@ -31,42 +31,6 @@ fn an_open_port_for_metrics_has_no_console() {
     for page in PAGES {
         assert_eq!(get(port, page).status, 404, "{page}");
     }
-}
-
-#[test]
-fn without_a_password_only_this_machine_may_look() {
-    let mut server = Server::with_flags(Target::Beanpole, &["--metrics", "0", "--console"]);
-    let port = port(&server.log()).expect("the log names the port");
-    let id = put(&mut server, "mail", b"hello").expect("it is served");
-    let asked = |request: &str| send(port, format!("{request}\r\n\r\n").as_bytes());
-    let overview = get(port, "/");
-    assert_eq!(overview.status, 200);
-    for header in [
-        "content-security-policy: default-src 'none'; ",
-        "frame-ancestors 'none'",
-        "x-content-type-options: nosniff",
-        "referrer-policy: same-origin",
-        "cache-control: no-store",
-    ] {
-        assert!(overview.head.contains(header), "{header}: {}", overview.head);
-    }
-    for host in ["evil.example", "localhost.evil.example", "127.0.0.1.evil.example", "127.0.0.2"] {
-        let refused = asked(&format!("GET /tubes HTTP/1.1\r\nHost: {host}"));
-        assert_eq!(refused.status, 403, "{host}");
-        assert!(!refused.body.contains("mail"), "{}", refused.body);
-        assert_eq!(asked(&format!("GET /metrics HTTP/1.1\r\nHost: {host}")).status, 200);
-    }
-    assert_eq!(asked("GET / HTTP/1.0").status, 403, "without a host");
-    for page in ["/act?do=delete&job=1", "/pause?tubes=*", "/put"] {
-        assert_eq!(get(port, page).status, 403, "{page}");
-    }
-    let nobody = Visitor { port, cookie: String::new(), token: String::new() };
-    for path in ["/act", "/put", "/pause", "/rules", "/login"] {
-        assert_eq!(nobody.post(path, &format!("do=delete&job={id}&tubes=*")).status, 403, "{path}");
-    }
-    assert!(
-        server.connect().ask(&format!("peek {id}")).expect("it is served").starts_with("FOUND")
-    );
 }
 
 #[test]

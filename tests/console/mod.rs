@@ -7,6 +7,7 @@ mod failed_tests;
 mod form;
 mod form_tests;
 mod guard_tests;
+mod link_tests;
 mod page_tests;
 mod pool_tests;
 mod proxy_tests;
@@ -16,7 +17,7 @@ use std::{fs, io};
 
 pub(crate) use self::browser_tests::Person;
 use crate::metrics::{Answer, port, send};
-use crate::support::{Server, ServerOptions, Target};
+use crate::support::{MEMBER, Machine, Server, ServerOptions, Target};
 
 /// What the file with the password has.
 const PASSWORD: &str = "a bean is 7 pods";
@@ -53,6 +54,17 @@ impl Visitor {
         let visitor = Self { port, cookie: String::new(), token: String::new() };
         let form = format!("name=ann&password={}", PASSWORD.replace(' ', "+"));
         Self::after(port, &visitor.post("/login", &form))
+    }
+
+    /// Somebody who has opened the first link in `printed`.
+    pub(crate) fn by_link(printed: &str) -> Self {
+        let (port, path) = link_in(printed);
+        Self::after(port, &Self { port, cookie: String::new(), token: String::new() }.get(path))
+    }
+
+    /// Somebody who has logged in to the console of this host's member, which has no password.
+    pub(crate) fn at(member: &Machine) -> Self {
+        Self::by_link(&member.output(&format!("console {MEMBER}")))
     }
 
     /// Somebody who has got this answer to a login.
@@ -97,6 +109,14 @@ impl Visitor {
         );
         send(*port, text.as_bytes())
     }
+}
+
+/// The port, and the path and query, of the first link in `printed`.
+fn link_in(printed: &str) -> (u16, &str) {
+    let link = printed.split_whitespace().find(|it| it.contains("/login?")).expect(printed);
+    let rest = link.strip_prefix("http://127.0.0.1:").expect(link);
+    let (port, path) = rest.split_at(rest.find('/').expect(link));
+    (port.parse().expect(link), path)
 }
 
 /// Puts a job, and returns its id.

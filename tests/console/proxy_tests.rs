@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::form::Form;
 use super::{PASSWORD, Visitor, guarded, put};
-use crate::metrics::{port, send};
+use crate::metrics::port;
 use crate::support::{Certificates, PATIENCE, Process, Server, Target, left_out, run_to_end};
 
 const PACKAGED: &str = include_str!("../../packaging/nginx.conf");
@@ -95,16 +95,6 @@ fn without_a_password_proxied_requests_are_denied() {
         for flags in [&[][..], &["-H", "Host: localhost"]] {
             assert!(!proxy.request("/job?id=1", flags, 403).contains("confidential"));
         }
-    }
-    for (header, status) in [
-        ("Accept", 200),
-        ("Forwarded", 403),
-        ("X-Forwarded-For", 403),
-        ("X-Real-IP", 403),
-        ("Via", 403),
-    ] {
-        let request = format!("GET /job?id=1 HTTP/1.1\r\nHost: localhost\r\n{header}: x\r\n\r\n");
-        assert_eq!(send(port, request.as_bytes()).status, status, "{header}");
     }
 }
 

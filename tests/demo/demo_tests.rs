@@ -8,8 +8,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::running::{Demo, Member, runs};
-use crate::metrics::get_until;
-use crate::support::{Client, PATIENCE, base_ports, is_port_free, now};
+use crate::console::Visitor;
+use crate::support::{Client, PATIENCE, base_ports, is_port_free, now, wait_for_log};
 
 #[test]
 fn three_members_are_one_queue_and_end_with_the_demo() {
@@ -158,9 +158,8 @@ fn the_agent_and_the_console_are_at_the_printed_addresses() {
     let mut client = Client::tcp(demo.number("agent:", "127.0.0.1:")).expect("the agent accepts");
     assert_eq!(client.ask("use through-agent").expect("it answers"), "USING through-agent");
     assert_eq!(client.put("0 0 60", b"x").expect("it answers"), "INSERTED 1");
-    get_until(demo.number("console:", "127.0.0.1:"), "/tubes", |page| {
-        page.body.contains("through-agent")
-    });
+    let visitor = Visitor::by_link(&demo.output());
+    wait_for_log(|| visitor.get("/tubes").body, "through-agent");
     let agent = demo.number("agent:", "pid ");
     assert_eq!(demo.end().code(), Some(0), "{}", demo.output());
     assert!(!runs(agent));

@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::scene::{FOUNDED, MEMBER, READY, back_up, expect_refusal, recovery_key, start, status};
+use crate::console::Visitor;
 use crate::metrics::get;
 use crate::support::{Machine, PATIENCE, wait_until};
 
@@ -22,7 +23,7 @@ fn a_restored_member_says_everywhere_that_no_failure_is_tolerated() {
     let _server = member.serve(&restore, FOUNDED);
     let printed =
         ["cluster status", "top --once"].map(|it| member.output(&format!("{it} {MEMBER}")));
-    for text in printed.into_iter().chain([get(member.port + 80, "/").body]) {
+    for text in printed.into_iter().chain([Visitor::at(&member).get("/").body]) {
         assert!(
             text.contains("no failure is tolerated") && text.contains("cluster invite"),
             "{text}"

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::{get_until, port};
+use crate::console::Visitor;
 use crate::support::{
     Agent, Server, ServerOptions, Target, cluster_command, run_to_end, tube_command, wait_for_log,
 };
@@ -78,7 +79,9 @@ fn a_refusal_shows_in_the_log_the_metrics_top_and_the_console() {
     expect_one(port, "refusals", "permission");
     expect_one(port, "refusals", "authentication");
     let text = "the tube has reached max_jobs (tube mail): 1 in total";
-    get_until(port, "/", |answer| answer.body.contains(text));
+    let mut console = Command::new(Target::Beanpole.program().expect("it was built"));
+    let visitor = Visitor::by_link(&succeed(console.args(["console", "-b"]).arg(&data)));
+    wait_for_log(|| visitor.get("/").body, text);
     let mut top = Command::new(Target::Beanpole.program().expect("it was built"));
     let shown = succeed(
         top.args(["top", &server.address(), "--once", "--every=1", "--data-dir"]).arg(data),

@@ -73,7 +73,7 @@ fn tls_only_still_serves_plain_http_to_loopback() {
     let flags = ["--tls-only", "--tls-verify-clients", "--metrics", "0", "--console"];
     let (server, _) = server(&certificates(&dir, &["m=127.0.0.1"]), "m", &flags);
     let port = port(&server.log()).expect("the log names the port");
-    for path in ["/livez", "/metrics", "/log"] {
+    for path in ["/livez", "/metrics", "/style.css"] {
         assert_eq!(get(port, path).status, 200, "{path}");
     }
 }

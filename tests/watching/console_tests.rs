@@ -83,12 +83,12 @@ fn another_user_can_use_neither_the_link_nor_the_cookie() {
         run_to_end(&mut command).expect("it ends").stdout
     };
     let refused = ask_as("65533", &console.link(), "");
-    assert!(refused.contains("belongs to another user"), "{refused}");
+    assert!(refused.starts_with("HTTP/1.1 403"), "{refused}");
     let admitted = ask_as("0", &console.link(), "");
     let cookie = admitted.split("set-cookie: ").nth(1).and_then(|it| it.split(';').next());
     let cookie = cookie.expect("the link is still unused");
     assert!(ask_as("0", "/tubes", cookie).starts_with("HTTP/1.1 200"));
-    assert!(ask_as("65533", "/tubes", cookie).contains("belongs to another user"));
+    assert!(ask_as("65533", "/tubes", cookie).starts_with("HTTP/1.1 403"));
 }
 
 #[test]

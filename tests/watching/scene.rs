@@ -7,7 +7,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::console::Visitor;
-use crate::metrics::{Answer, get, send};
+use crate::metrics::{Answer, get};
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log};
 
 pub(super) struct Member {
@@ -126,10 +126,7 @@ impl Served {
     }
 
     pub(super) fn log_in(&self) -> Visitor {
-        // The name of the cookie has the port.
-        let (link, port) = (self.link(), self.port);
-        let request = format!("GET {link} HTTP/1.1\r\nHost: localhost:{port}\r\n\r\n");
-        Visitor::after(port, &send(port, request.as_bytes()))
+        Visitor::by_link(&format!("http://127.0.0.1:{}{}", self.port, self.link()))
     }
 }
 

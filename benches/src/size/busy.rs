@@ -20,6 +20,9 @@ const CLIENTS: usize = 16;
 const WINDOW: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The password of a console whose overview is read.
+pub(crate) const PASSWORD: &str = "bench";
+
 /// Somebody who reads pages again and again.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader {
@@ -109,11 +112,12 @@ fn work(mut client: Client, number: usize, has_ended: &AtomicBool) -> Fallible<H
 
 /// Reads until the window ends. Returns how long it took each time.
 fn scrape(port: u16, reader: Reader) -> io::Result<Vec<Duration>> {
+    let cookie = if reader.paths.contains(&"/") { log_in(port)? } else { String::new() };
     let mut scrapes = Vec::new();
     for _ in 0..WINDOW.as_millis() / reader.interval.as_millis() {
         let started = clock::now();
         for path in reader.paths {
-            get(port, path)?;
+            send(port, &format!("GET {path}"), &format!("Cookie: {cookie}"), "", 200)?;
         }
         scrapes.push(clock::now() - started);
         thread::sleep(reader.interval.saturating_sub(clock::now() - started));
@@ -121,17 +125,27 @@ fn scrape(port: u16, reader: Reader) -> io::Result<Vec<Duration>> {
     Ok(scrapes)
 }
 
-fn get(port: u16, path: &str) -> io::Result<()> {
+/// Returns the cookie of a new session.
+fn log_in(port: u16) -> io::Result<String> {
+    let form = format!("name=bench&password={PASSWORD}");
+    let answer = send(port, "POST /login", "Origin: http://localhost", &form, 303)?;
+    let cookie = answer.split("set-cookie: ").nth(1).and_then(|it| it.split(';').next());
+    cookie.map(str::to_owned).ok_or_else(|| io::Error::other("the login has set no cookie"))
+}
+
+/// Returns the answer if it has this status.
+fn send(port: u16, request: &str, header: &str, body: &str, status: u16) -> io::Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    match answer.starts_with(b"HTTP/1.1 200 ") {
-        true => Ok(()),
-        false => {
-            let start = String::from_utf8_lossy(&answer[..answer.len().min(200)]).into_owned();
-            Err(io::Error::other(format!("{path}: {start}")))
-        }
+    let length = body.len();
+    write!(
+        stream,
+        "{request} HTTP/1.1\r\nHost: localhost\r\n{header}\r\nContent-Length: {length}\r\n\r\n{body}"
+    )?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    match answer.starts_with(&format!("HTTP/1.1 {status} ")) {
+        true => Ok(answer),
+        false => Err(io::Error::other(format!("{request}: {answer:.200}"))),
     }
 }

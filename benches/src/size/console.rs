@@ -2,10 +2,10 @@
 //!
 //! The servers take turns, so that a ratio compares measurements of the same time.
 
-use std::{path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use super::{
-    busy::{Reader, middle, window},
+    busy::{PASSWORD, Reader, middle, window},
     tubes,
 };
 use crate::common::{
@@ -24,11 +24,14 @@ const BROWSER: Reader = Reader { paths: &["/"], interval: Duration::from_secs(5)
 /// A server fails, or a reply is wrong.
 pub(crate) fn run(tubes: u32, before: Option<&Path>) -> Fallible<Section> {
     let kind = ServerKind::BeanpoleB;
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, PASSWORD)?;
+    let password = format!("--console-password={}", file.path().display());
     let mut servers = vec![
         ("this build", Server::start(kind)?, None),
         (
             "console open",
-            Server::start_with(kind, &["--metrics", "0", "--console"])?,
+            Server::start_with(kind, &["--metrics", "0", "--console", &password])?,
             Some(BROWSER),
         ),
     ];

@@ -35,7 +35,7 @@ impl Request {
             | Self::Rules
             | Self::Failed(_)
             | Self::Schedules => query(Read).after(Barrier::Jobs),
-            Self::Clients { .. } => query(Admin),
+            Self::Clients { .. } | Self::ConsoleLink { .. } => query(Admin),
             Self::Limits(limits) if limits.is_empty() => query(Read).after(Barrier::Sessions),
             Self::Limits(_) | Self::Pause(_) => change(Admin, NO_SECRETS).after(Barrier::Sessions),
             Self::Init | Self::InitWith { .. } | Self::Transfer { .. } | Self::ChangeRules(_) => {

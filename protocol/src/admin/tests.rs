@@ -105,6 +105,7 @@ fn requests_are_those_that_releases_send() {
         "share": Request::Share(_) => Request::Share(ShareRequest::Clients { after: None }),
         "confirm": Request::Confirm => Request::Confirm,
         "dependent agents": Request::DependentAgents => Request::DependentAgents,
+        "console link": Request::ConsoleLink { .. } => Request::ConsoleLink { users: vec![1000, 0] },
     });
     check(include_str!("golden/requests.txt"), requests);
 }

@@ -20,7 +20,9 @@ use serde::Serialize;
 use tokio::signal::unix::SignalKind;
 
 use super::exit::{self, Step};
+use crate::http::link_users;
 use crate::signals::Signals;
+use beanpole_admin::{AtMember, Client, Route};
 use beanpole_config::{path_parser, shell_word};
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::{Clock, SystemClock};
@@ -114,11 +116,9 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
     let agent = start_agent(layout, processes).await?;
     let agent_port = layout.agent_port.as_ref().ok().copied().filter(|_| agent.is_some());
     let mut others = Vec::from_iter(agent);
-    let id = ids.last().copied().unwrap_or_default();
-    others
-        .extend(console.map(|address| {
-            format!("console: http://{address}/, read-only, served by member {id}")
-        }));
+    if let Some(member) = listed.last().filter(|_| console.is_some()) {
+        others.push(console_line(member).await);
+    }
     write_list(&layout.dir, &listed)?;
     introduce(&listed, &others, agent_port);
     let clock = SystemClock::new(None);
@@ -132,6 +132,18 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
         }
         tokio::time::sleep(WATCH_PAUSE).await;
     }
+}
+
+/// The line that introduces the console, which `member` serves.
+async fn console_line(member: &Listed<'_>) -> String {
+    let Listed { id, config, data_dir, .. } = member;
+    let client = Client(AtMember { route: Route::Socket(data_dir.into()), limit: None });
+    let link = client.console_link(link_users()).await.unwrap_or_else(|error| error.to_string());
+    let (program, config) = (shell_word(&program()), shell_word(config));
+    format!(
+        "console: {link} (read-only, served by member {id})\n  \
+         {program} console --config {config}  # prints another link, because each works once"
+    )
 }
 
 /// The address with this port, or a warning.

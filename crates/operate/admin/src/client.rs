@@ -193,6 +193,8 @@ impl<T: Transport> Client<T> {
         problems() -> Vec<Problem>: Request::Problems, Reply::Problems { problems } => problems;
         /// Where the member accepts clients without TLS.
         client_address() -> String: Request::ClientAddress, Reply::ClientAddress { address } => address;
+        /// The URL at which one of these users can log in to the server's console.
+        console_link(users: Vec<u32>) -> String: Request::ConsoleLink { users }, Reply::Done { text } => text;
         /// The addresses of all members.
         members() -> Vec<MemberAddresses>:
             Request::Access(AccessRequest::Members), Reply::Access(AccessReply::Members { members, .. }) => members;

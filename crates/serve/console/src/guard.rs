@@ -2,19 +2,22 @@
 
 use std::net::IpAddr;
 
-use hyper::Version;
 use hyper::header::{FORWARDED, GetAll, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::http::uri::Authority;
 
 /// What a browser says of the page that sent a request.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
 
-/// Names of this machine that no other can have. Any other name could be made to lead here by its owner, so that a
-/// page of his reads the console.
-const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
-
-/// Prefixes of the headers that proxies add.
-const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-", "x-real-ip", "via"];
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    /// Its address, for the log.
+    pub ip: IpAddr,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// The id of the user of this machine who owns it. `None` for another host, and if the console has a password.
+    pub user: Option<u32>,
+}
 
 /// What the headers say about the page that submitted a form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,13 +28,6 @@ pub(super) enum Source<'a> {
     Unverified(&'a str),
     /// Another site, or an unknown one.
     Foreign,
-}
-
-/// Whether the request has evidently passed through a proxy. A bare `proxy_pass` in nginx adds no header, but
-/// traditionally uses HTTP/1.0, which browsers do not. Other proxies without a header cannot be detected.
-pub(super) fn is_proxied(version: Version, headers: &HeaderMap) -> bool {
-    let is_from_proxy = |name: &str| PROXY_HEADERS.iter().any(|prefix| name.starts_with(prefix));
-    version < Version::HTTP_11 || headers.keys().any(|name| is_from_proxy(name.as_str()))
 }
 
 /// Whether the browser reaches a proxy by HTTPS. A false claim only restricts the sender's own cookie.
@@ -45,12 +41,15 @@ pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
         || first(ORIGIN.as_str()).starts_with("https://")
 }
 
-/// Whether somebody on this machine asks for this machine.
-pub fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
-    let names_here = host(headers).is_some_and(|host| {
-        LOCAL_HOSTS.iter().any(|local| host.host().eq_ignore_ascii_case(local))
-    });
-    peer.to_canonical().is_loopback() && names_here
+/// Whether the request is for a name other than `localhost`. The owner of any such name can make it lead to this
+/// machine, so that their web page may read the answer. That is not so for an IP address, and a request without a
+/// host does not come from a browser.
+pub fn names_foreign_host(headers: &HeaderMap) -> bool {
+    let is_safe = |host: Authority| {
+        let name = host.host().trim_start_matches('[').trim_end_matches(']');
+        name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok()
+    };
+    headers.contains_key(HOST) && !host(headers).is_some_and(is_safe)
 }
 
 /// The port that is asked for. It tells apart the cookies of several members on one host; 0 if it is HTTP's own.
@@ -101,10 +100,9 @@ mod tests {
     }
 
     #[test]
-    fn only_this_machine_by_its_own_names_is_local() {
-        let here = IpAddr::from([127, 0, 0, 1]);
-        for host in ["localhost", "LOCALHOST:11380", "127.0.0.1:1", "[::1]:11380", "[::1]"] {
-            assert!(is_local(here, &headers(&[("host", host)])), "{host}");
+    fn every_name_but_localhost_is_foreign() {
+        for host in ["localhost", "LOCALHOST:11380", "127.0.0.2:1", "[::1]:11380", "[::1]"] {
+            assert!(!names_foreign_host(&headers(&[("host", host)])), "{host}");
         }
         for host in [
             "",
@@ -112,21 +110,14 @@ mod tests {
             "localhost.example.com",
             "127.0.0.1.example.com",
             "a@localhost",
-            "127.0.0.2",
             "localhost@example.com",
             "::1",
             "localhost:1:2",
         ] {
-            assert!(!is_local(here, &headers(&[("host", host)])), "{host}");
+            assert!(names_foreign_host(&headers(&[("host", host)])), "{host}");
         }
-        assert!(!is_local(here, &HeaderMap::new()));
-        let mapped = "::ffff:127.0.0.1".parse().expect("an address");
-        let there = "192.0.2.1".parse().expect("an address");
-        let asked = headers(&[("host", "localhost")]);
-        assert!(is_local(mapped, &asked) && !is_local(there, &asked));
-        let mut twice = asked;
-        twice.append(HOST, HeaderValue::from_static("localhost"));
-        assert!(!is_local(here, &twice));
+        assert!(!names_foreign_host(&HeaderMap::new()));
+        assert!(names_foreign_host(&headers(&[("host", "localhost"), ("host", "localhost")])));
     }
 
     #[test]

@@ -2,11 +2,12 @@
 //!
 //! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
 //! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in
-//! `pages`, and `guard` and `sessions` say who may look and act. `change` makes changes of many jobs, `journal`
-//! remembers who made them, and `tube_histories` has the figures for the plots of tubes. Members keep those of the overview.
+//! `pages`. `guard` and `sessions` say who may look and act, after a login by `password` or `link`. `change` makes changes
+//! of many jobs, `journal` remembers who made them, and `tube_histories` has the figures for the plots of tubes.
+//! Members keep those of the overview.
 //!
 //! `beanpole console` serves the same pages on an operator's machine. There `cluster` sends the requests to a remote
-//! member, `source` has that member's metrics, and `link` replaces the password.
+//! member, and `source` has that member's metrics.
 //!
 //! Names and bodies are from strangers. Only templates write HTML, and they escape all that is put into them.
 
@@ -31,7 +32,7 @@ mod trash;
 mod tube_histories;
 mod words;
 
-pub use guard::is_local;
+pub use guard::{Peer, names_foreign_host};
 pub use password::{Password, PasswordError};
 pub use site::answer;
 pub use state::{Console, PAGES_MAX};

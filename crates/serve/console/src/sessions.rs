@@ -28,6 +28,8 @@ pub(super) struct Session {
     pub(super) token: String,
     /// The origin of the login page, if a proxy has made it differ from `Host`.
     pub(super) proxy_origin: Option<String>,
+    /// The only user of this machine whose cookie counts; `None` after a login with the password.
+    pub(super) user: Option<u32>,
     /// As time since the boot of the machine.
     ends: Duration,
 }
@@ -76,16 +78,23 @@ impl Sessions {
         if !self.password.as_ref().is_some_and(|password| password.is(typed)) {
             return Err(Denied::Wrong);
         }
-        Ok(self.admit(name, proxy_origin, now))
+        Ok(self.admit(name, proxy_origin, None, now))
     }
 
     /// Begins a session for somebody who has authenticated. Returns what its cookie says.
-    pub(super) fn admit(&self, name: &str, proxy_origin: Option<&str>, now: Duration) -> String {
+    pub(super) fn admit(
+        &self,
+        name: &str,
+        proxy_origin: Option<&str>,
+        user: Option<u32>,
+        now: Duration,
+    ) -> String {
         let cookie = random_text();
         let session = Session {
             name: name.to_owned(),
             token: random_text(),
             proxy_origin: proxy_origin.map(str::to_owned),
+            user,
             ends: now + SESSION_LIMIT,
         };
         let mut open = self.open.lock();

@@ -1,6 +1,5 @@
 //! Lets requests in, and finds their pages.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,13 +8,13 @@ use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
+use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request};
 use tokio::time::timeout;
 
 use super::cookies::Cookies;
 use super::fields::Fields;
-use super::guard::{Source, form_source, is_local, is_proxied};
-use super::link::Link;
+use super::guard::{Peer, Source, form_source};
 use super::member::Trouble;
 use super::pages::failure::Failure;
 use super::pages::{
@@ -23,7 +22,8 @@ use super::pages::{
     search, tube, tubes,
 };
 use super::reply::{Answer, refusal, see_other};
-use super::sessions::{SESSION_LIMIT, Session, Sessions};
+use super::sessions::{SESSION_LIMIT, Session};
+use super::source;
 use super::state::{Console, Visit};
 use super::words;
 
@@ -40,94 +40,67 @@ const PAGE_LIMIT: Duration = Duration::from_secs(4);
 const CROSS_ORIGIN: &str =
     "cross-origin request denied: submit the form from the address where you logged in";
 
-const LINK_NEEDED: &str =
-    "not logged in: open the last link that `beanpole console` has printed; each works only once";
+const LINK_NEEDED: &str = "not logged in: open the last link that `beanpole console` has printed. Each works \
+    only once, and only for the user who ran that command, on that machine or through their SSH tunnel";
 
-/// Answers a request for a page. `is_encrypted` is true if it came by TLS.
+/// Answers a request for a page.
 pub fn answer(
     console: &Arc<Console>,
     request: Request<Incoming>,
-    from: IpAddr,
-    is_encrypted: bool,
+    peer: Peer,
 ) -> BoxFuture<'_, Answer> {
-    Box::pin(respond(console, request, from, is_encrypted))
+    Box::pin(respond(console, request, peer))
 }
 
-async fn respond(
-    console: &Arc<Console>,
-    request: Request<Incoming>,
-    from: IpAddr,
-    is_encrypted: bool,
-) -> Answer {
+async fn respond(console: &Arc<Console>, request: Request<Incoming>, peer: Peer) -> Answer {
     let Ok(_place) = console.pages.try_acquire() else {
         return refusal("too many concurrent requests: reload the page");
     };
     let (head, body) = request.into_parts();
-    let is_form = match head.method {
-        Method::GET | Method::HEAD => false,
-        Method::POST => true,
-        _ => return refusal("only GET, HEAD and POST are allowed"),
-    };
-    let Some(sessions) = &console.sessions else {
-        if is_proxied(head.version, &head.headers) {
-            return refusal(
-                "access through a proxy (or by HTTP/1.0) requires a password: set --console-password",
-            );
-        }
-        if !is_local(from, &head.headers) {
-            return refusal(
-                "without a password (--console-password) the console is available only at \
-                 http://localhost",
-            );
-        }
-        return match is_form {
-            true => refusal("without a password (--console-password) the console is read-only"),
-            false => show(&Visit::new(console, &head, None, from)).await,
-        };
-    };
-    let cookies = Cookies::new(&head.headers, is_encrypted);
-    if !is_form {
-        let session = session(console, sessions, &cookies);
-        let visit = Visit::new(console, &head, session, from);
-        let is_open = files::find(head.uri.path()).is_some();
-        if let Some(link) = &console.link {
-            return show_to_operator(&visit, link, sessions, &cookies).await;
-        }
-        return match head.uri.path() {
-            "/login" => login::ask(visit.fields.raw("to"), &cookies),
-            _ if visit.session.is_some() || is_open => show(&visit).await,
-            _ => see_other(&words::link("/login", [("to", &*visit.address)])),
-        };
+    let cookies = Cookies::new(&head.headers, peer.is_encrypted);
+    match head.method {
+        Method::GET | Method::HEAD => take_request(console, &head, peer, &cookies).await,
+        Method::POST => take_form(console, (&head, body), peer, &cookies).await,
+        _ => refusal("only GET, HEAD and POST are allowed"),
     }
-    take_form(console, sessions, (&head, body), from, &cookies).await
 }
 
-/// Shows a page of an operator's own console, or logs them in.
-async fn show_to_operator(
-    visit: &Visit,
-    link: &Link,
-    sessions: &Sessions,
+/// Shows a page to somebody who is logged in, and leads others to the login.
+async fn take_request(
+    console: &Arc<Console>,
+    head: &Parts,
+    peer: Peer,
     cookies: &Cookies<'_>,
 ) -> Answer {
-    match (visit.path(), &visit.session) {
-        ("/login", _) if link.redeem(visit.fields.raw("secret")) => {
-            let key = sessions.admit(&link.name, None, visit.console.now());
+    let path = head.uri.path();
+    if let Some(file) = files::find(path) {
+        return file;
+    }
+    let query = || Fields::read(head.uri.query().unwrap_or_default().as_bytes());
+    match (path, &console.link, session(console, peer, cookies)) {
+        ("/login", None, _) => login::ask(query().raw("to"), cookies),
+        ("/login", Some(link), _) if link.redeem(query().raw("secret"), peer.user) => {
+            let key = console.sessions.admit(&link.name, None, peer.user, console.now());
             cookies.session.set(see_other("/"), &key, SESSION_LIMIT)
         }
-        (_, None) => refusal(LINK_NEEDED),
-        ("/login", Some(_)) => see_other("/"),
-        (_, Some(_)) => show(visit).await,
+        ("/login", Some(_), Some(_)) => see_other("/"),
+        (_, _, Some(session)) => show(&Visit::new(console, head, session, peer.ip)).await,
+        (_, Some(_), None) => refusal(LINK_NEEDED),
+        (_, None, None) => {
+            let wanted = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+            see_other(&words::link("/login", [("to", wanted)]))
+        }
     }
 }
 
 /// Answers a form, if a page of the console has sent it.
 async fn take_form(
     console: &Arc<Console>,
-    sessions: &Sessions,
     (head, body): (&Parts, Incoming),
-    from: IpAddr,
+    peer: Peer,
     cookies: &Cookies<'_>,
 ) -> Answer {
+    let (sessions, from) = (&console.sessions, peer.ip);
     let proxy_origin = match form_source(&head.headers) {
         Source::Own => None,
         Source::Unverified(origin) => Some(origin),
@@ -145,7 +118,7 @@ async fn take_form(
             None => refusal("the form is too large or incomplete"),
         };
     }
-    let Some(session) = session(console, sessions, cookies) else {
+    let Some(session) = session(console, peer, cookies) else {
         return refusal("your session has expired: log in and submit the form again");
     };
     if proxy_origin.is_some() && proxy_origin != session.proxy_origin.as_deref() {
@@ -169,16 +142,13 @@ async fn take_form(
     if path == "/logout" {
         return login::end(sessions, cookies);
     }
-    let visit = Visit { fields, ..Visit::new(console, head, Some(session), from) };
+    let visit = Visit { fields, ..Visit::new(console, head, session, from) };
     change(&visit, path).await
 }
 
 /// Finds a page. What it shows changes nothing.
 async fn show(visit: &Visit) -> Answer {
     let path = visit.path();
-    if let Some(file) = files::find(path) {
-        return file;
-    }
     // These two show only what the console itself keeps.
     if !["/log", "/change"].contains(&path) {
         let is_stale = timeout(CONFIRMATION_LIMIT, visit.console.member.may_be_stale()).await;
@@ -231,11 +201,13 @@ async fn change(visit: &Visit, path: &str) -> Answer {
 }
 
 fn read_only(visit: &Visit) -> Failure {
-    Failure::Forbidden(match &visit.console.link {
-        Some(Link { name, .. }) => {
-            format!("The operator {name} is read-only, and cannot make changes.")
+    Failure::Forbidden(match &visit.console.board {
+        source::Source::Remote(_) => {
+            format!("The operator {} is read-only, and cannot make changes.", visit.session.name)
         }
-        None => "Without a password (--console-password) the console is read-only.".to_owned(),
+        source::Source::Local(_) => {
+            "Without a password (--console-password) the console is read-only.".to_owned()
+        }
     })
 }
 
@@ -244,8 +216,8 @@ async fn in_time(visit: &Visit, page: impl Future<Output = Result<Answer, Failur
     page.unwrap_or_else(|failure| failure.answer(visit))
 }
 
-fn session(console: &Console, sessions: &Sessions, cookies: &Cookies<'_>) -> Option<Session> {
-    sessions.of(cookies.session.value?, console.now())
+fn session(console: &Console, peer: Peer, cookies: &Cookies<'_>) -> Option<Session> {
+    console.sessions.of(cookies.session.value?, console.now()).filter(|it| it.user == peer.user)
 }
 
 /// Reads a form; `None` if it is too long or breaks off.

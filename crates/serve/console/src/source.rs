@@ -39,11 +39,6 @@ impl Source {
         }
     }
 
-    /// Whether the cluster refuses this operator's changes.
-    pub(super) fn is_read_only(&self) -> bool {
-        matches!(self, Self::Remote(cluster) if cluster.summary().is_read_only)
-    }
-
     /// Brings the numbers up to date. If no member answers, the health says so.
     pub(super) async fn refresh(&self) {
         if let Self::Remote(cluster) = self {

@@ -39,14 +39,16 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two samples of the tubes that have plots.
 const TUBE_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The name of those who log in to a server's console with a link.
+const LOCAL_NAME: &str = "local user";
+
 /// The console of a server, or of an operator.
 pub struct Console {
     pub(super) board: Source,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) member: Client<Member>,
-    /// `None`: there is no password, so everybody on this machine may look, and nobody may do more.
-    pub(super) sessions: Option<Sessions>,
-    /// How an operator logs in to their own console; `None` for a server's.
+    pub(super) sessions: Sessions,
+    /// `None` if there is a password.
     pub(super) link: Option<Link>,
     pub(super) journal: Journal,
     /// What the member has last reported for each span.
@@ -59,8 +61,7 @@ pub struct Console {
 /// A request that was let in.
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
-    /// `None`: the visitor may only look.
-    pub(super) session: Option<Session>,
+    pub(super) session: Session,
     pub(super) from: IpAddr,
     pub(super) fields: Fields,
     /// The path and query.
@@ -70,14 +71,18 @@ pub(super) struct Visit {
 }
 
 impl Console {
-    /// The console of a server that is not there yet. Without a password it is read-only.
+    /// The console of a server that is not there yet. Without a password it is read-only, and only a link from
+    /// [`Self::login_path`] logs in.
     pub fn new(board: Arc<Board>, clock: Arc<dyn Clock>, password: Option<Password>) -> Self {
-        let sessions = password.map(|password| Sessions::new(Some(password)));
-        Self { sessions, ..Self::of(Source::Local(board), Member::Local(InProcess::new()), clock) }
+        Self {
+            link: password.is_none().then(|| Link::new(LOCAL_NAME)),
+            sessions: Sessions::new(password),
+            ..Self::of(Source::Local(board), Member::Local(InProcess::new()), clock)
+        }
     }
 
     /// The console of the operator with this token name, for the members that `members` has at any time. Only a link
-    /// from [`Self::offer_links`] logs in. The caller must keep other users of the machine out.
+    /// from [`Self::login_path`] logs in.
     ///
     /// # Errors
     ///
@@ -90,7 +95,6 @@ impl Console {
         let cluster = Arc::new(Cluster::new(members));
         cluster.look().await?;
         Ok(Self {
-            sessions: Some(Sessions::new(None)),
             link: Some(Link::new(name)),
             ..Self::of(Source::Remote(Arc::clone(&cluster)), Member::Remote(cluster), clock)
         })
@@ -101,7 +105,7 @@ impl Console {
             board,
             clock,
             member: Client(member),
-            sessions: None,
+            sessions: Sessions::new(None),
             link: None,
             journal: Journal::default(),
             series: Mutex::default(),
@@ -118,11 +122,22 @@ impl Console {
         }
     }
 
-    /// Calls `show` with the path and query of a link that logs in once, and again each time it was used. Completes
-    /// only if this is the console of a server.
-    pub async fn offer_links(&self, show: impl Fn(&str)) {
-        if let Some(link) = &self.link {
-            link.offer(show).await;
+    /// Whether logins belong to users of this machine, so that [`Peer::user`](super::Peer::user) is needed.
+    pub fn has_link(&self) -> bool {
+        self.link.is_some()
+    }
+
+    /// The path and query at which to log in. Without a password, it works once, only for one of `users`, and only
+    /// until the next call.
+    pub fn login_path(&self, users: Vec<u32>) -> String {
+        self.link.as_ref().map_or_else(|| "/".to_owned(), |link| link.renew(users))
+    }
+
+    /// Completes when a link has been used. Cancel-safe.
+    pub async fn link_used(&self) {
+        match &self.link {
+            Some(link) => link.used.notified().await,
+            None => std::future::pending().await,
         }
     }
 
@@ -189,7 +204,7 @@ impl Visit {
     pub(super) fn new(
         console: &Arc<Console>,
         head: &Parts,
-        session: Option<Session>,
+        session: Session,
         from: IpAddr,
     ) -> Self {
         let fields = Fields::read(head.uri.query().unwrap_or_default().as_bytes());
@@ -206,7 +221,10 @@ impl Visit {
 
     /// Whether the visitor may change something. For an operator, the member checks each change too.
     pub(super) fn may_act(&self) -> bool {
-        self.session.is_some() && !self.console.board.is_read_only()
+        match &self.console.board {
+            Source::Local(_) => !self.console.has_link(),
+            Source::Remote(cluster) => !cluster.summary().is_read_only,
+        }
     }
 
     pub(super) fn path(&self) -> &str {
@@ -220,11 +238,10 @@ impl Visit {
 
     /// An action of this visitor, which is done.
     pub(super) fn action(&self, what: String) -> Action {
-        let name = self.session.as_ref().map_or("", |session| session.name.as_str());
         Action {
             number: 0,
             at: self.console.clock.wall_nanos() / 1_000_000_000,
-            name: name.to_owned(),
+            name: self.session.name.clone(),
             from: self.from,
             what,
             jobs: 0,

@@ -50,6 +50,13 @@ pub struct Board {
     tubes: watch::Sender<Option<Arc<TubeCopy>>>,
     tubes_wanted: Notify,
     included: OnceLock<Included>,
+    console: OnceLock<Box<dyn ConsoleLinks>>,
+}
+
+/// The console on the metrics port, as the server sees it.
+pub trait ConsoleLinks: fmt::Debug + Send + Sync {
+    /// The URL at which one of these users of the machine can log in.
+    fn link_for(&self, users: Vec<u32>) -> String;
 }
 
 /// Gives metrics that the process knows, and the server does not.
@@ -97,6 +104,7 @@ impl Board {
             tubes: watch::Sender::new(None),
             tubes_wanted: Notify::new(),
             included: OnceLock::new(),
+            console: OnceLock::new(),
         }
     }
 
@@ -113,6 +121,16 @@ impl Board {
     /// Adds what `source` gives at that moment to [`Self::families`]. Only the first call has an effect.
     pub fn include(&self, source: impl Fn() -> Vec<Family> + Send + Sync + 'static) {
         self.included.get_or_init(|| Included(Box::new(source)));
+    }
+
+    /// Tells the server of the console on the port. Only the first call has an effect.
+    pub fn set_console(&self, console: impl ConsoleLinks + 'static) {
+        self.console.get_or_init(|| Box::new(console));
+    }
+
+    /// The console on the port, if there is one.
+    pub fn console(&self) -> Option<&dyn ConsoleLinks> {
+        self.console.get().map(Box::as_ref)
     }
 
     /// Sets the phase while there are no figures.

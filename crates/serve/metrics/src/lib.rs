@@ -13,7 +13,7 @@ mod tubes;
 
 pub use attention::attention_families;
 pub use beanpole_protocol::admin::PHASE_ENDING;
-pub use board::{Board, Health, PHASE_NO_MEMBER};
+pub use board::{Board, ConsoleLinks, Health, PHASE_NO_MEMBER};
 pub use causes::{Cause, REFUSALS_LASTING, RefusalCounters};
 pub use family::{Family, Format, Value};
 pub use tube_copy::{TubeCopy, TubeFigures};

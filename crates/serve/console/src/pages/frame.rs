@@ -24,7 +24,7 @@ pub(super) struct Frame {
     /// The address of the tab that is open.
     pub(super) tab: &'static str,
     /// Who is logged in.
-    pub(super) name: Option<String>,
+    pub(super) name: String,
     may_act: bool,
     /// Unix time, seconds.
     now: u64,
@@ -43,13 +43,12 @@ pub(super) struct Frame {
 impl Frame {
     pub(super) fn new(visit: &Visit, title: impl Into<String>, tab: &'static str) -> Self {
         let health = visit.console.board.health();
-        let session = visit.session.as_ref();
         Self {
             title: title.into(),
             tab,
-            name: session.map(|session| session.name.clone()),
+            name: visit.session.name.clone(),
             may_act: visit.may_act(),
-            token: session.map(|session| session.token.clone()).unwrap_or_default(),
+            token: visit.session.token.clone(),
             is_ready: health.is_ready,
             is_stale: visit.is_stale.load(Ordering::Relaxed),
             phase: health.text,

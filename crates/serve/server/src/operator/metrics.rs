@@ -29,6 +29,15 @@ impl Operator {
         series
     }
 
+    pub(super) fn console_link(&self, users: Vec<u32>) -> Reply {
+        match self.board.console() {
+            Some(console) => Reply::Done { text: console.link_for(users) },
+            None => Reply::refused(
+                "this server has no console: start it with --console, and --metrics PORT if it has no HTTP port",
+            ),
+        }
+    }
+
     /// The error is for people.
     pub(super) async fn metrics(&self, request: MetricsRequest) -> Result<Reply, String> {
         let families = match request {

@@ -145,6 +145,7 @@ impl Operator {
             Request::Checkpoint(_) => self.checkpoint_with_keys(request).await,
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
+            Request::ConsoleLink { users } => self.console_link(users),
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Rotation(request) => self.rotation(request).await?,
             Request::Status => self.status().await,
