@@ -1,4 +1,4 @@
-//! `beanpole health`: asks the metrics port of a server whether it is well, for containers and scripts.
+//! `beanpole health`: asks a server whether it is well, for containers and scripts.
 
 use std::io;
 use std::path::PathBuf;
@@ -32,7 +32,8 @@ const ANSWER_BYTES_MAX: usize = 4096;
 /// Check the health of a server, and print its phase
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Queries the server's `metrics` port if one is given, or else asks for its status.\n\
+    after_help = "Fails unless the server is ready for clients, which needs a quorum. If the server's `metrics` port is\n\
+                  given, it only checks that the process is alive, unless you add --ready.\n\
                   Exit status: 0 healthy; 1 not ready; 5 bad usage; 69 unreachable."
 )]
 pub(super) struct Arguments {
@@ -54,7 +55,7 @@ pub(super) struct Arguments {
 /// The question for a metrics port.
 #[derive(Debug, Args)]
 struct Probe {
-    /// Exit with 1 unless the server is ready for clients
+    /// Exit with 1 unless the server is ready for clients, also at a metrics port
     #[arg(long)]
     ready: bool,
 
@@ -121,7 +122,7 @@ impl Arguments {
         let target = self.remote.find_target(&local).map_err(usage)?;
         let member = target.ok_or_else(|| usage(HealthError::NoAddress))?.member();
         let phase = block_on(Client(member).status()).map_err(request_failed)?.phase;
-        Ok((!self.probe.ready || phase == PHASE_SERVING, format!("{phase}\n")))
+        Ok((phase == PHASE_SERVING, format!("{phase}\n")))
     }
 }
 

@@ -1,16 +1,14 @@
 //! `/livez` and `/readyz`, and `beanpole health`.
 
-use std::process::Command;
-
 use super::{get, get_until, member_port, port};
 use crate::support::{
-    Cluster, ClusterOptions, Ended, Server, Target, cluster_options, free_port, run_to_end,
+    Cluster, ClusterOptions, Ended, Machine, Server, Target, cluster_options, free_port, run_to_end,
 };
 
 fn health(arguments: &[&str]) -> Ended {
-    let program = Target::Beanpole.program().expect("it was built");
-    let mut command = Command::new(program);
-    command.arg("health").args(arguments).env_remove("BEANPOLE_METRICS");
+    let host = Machine::new();
+    let mut command = host.command("health");
+    command.args(arguments).env_remove("BEANPOLE_METRICS");
     run_to_end(&mut command).expect("it ends")
 }
 
@@ -44,13 +42,20 @@ fn a_process_that_waits_and_a_member_without_a_majority_are_alive_but_not_ready(
     let ended = health(&["--ready", "--metrics", &port.to_string()]);
     assert_eq!((ended.code, ended.stdout), (Some(1), waiting.body));
 
+    let data = cluster.data(0).display().to_string();
+    assert_eq!(health(&["-b", &data]).code, Some(1));
+
     cluster.init(0).expect("it waits for that");
     cluster.wait_serving(0);
     cluster.add(0, 1).expect("the other one waits");
     get_until(port, "/readyz", |answer| answer.status == 200);
+    assert_eq!(health(&["-b", &data]).code, Some(0));
     cluster.kill(1);
     let alone = get_until(port, "/readyz", |answer| answer.status == 503);
     assert!(alone.body.starts_with("no-majority"), "{}", alone.body);
     assert_eq!(get(port, "/livez").status, 200);
     assert_eq!(get(port, "/metrics").value("beanpole_serving"), Some(0.0));
+    let ended = health(&["-b", &data]);
+    assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), "no-majority\n"));
+    assert_eq!(health(&["--metrics", &port.to_string()]).code, Some(0), "a restart would not help");
 }
