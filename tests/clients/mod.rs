@@ -4,6 +4,7 @@
 //! that of the library. `recipes/` shows how a program with each library can change to another member itself.
 
 mod account;
+mod balancer_tests;
 mod crew;
 mod lasting_tests;
 mod library;

@@ -11,6 +11,8 @@ use crate::support::{Client, Cluster, PATIENCE, Process, free_port, left_out, no
 
 /// The address in the file.
 const LISTENS: &str = "127.0.0.1:11300";
+/// Each of them lists all members.
+const BACKENDS: usize = 2;
 /// The file for its output.
 const LOG: &str = "stderr";
 
@@ -71,7 +73,7 @@ impl Proxy {
     }
 
     /// Its output.
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.scratch.path().join(LOG)).expect("it was made here")
     }
 }
@@ -80,17 +82,17 @@ impl Proxy {
 fn configuration(cluster: &Cluster, listen: SocketAddr, directory: &Path) -> PathBuf {
     let project = Path::new(env!("CARGO_MANIFEST_DIR"));
     let text = fs::read_to_string(project.join("packaging/haproxy.cfg")).expect("it is there");
-    let mut text = replace_one(&text, LISTENS, listen);
+    let mut text = replace(&text, LISTENS, 1, listen);
     for member in 0..cluster.member_count() {
         let named = format!("10.0.0.{}:11300", member + 1);
-        text = replace_one(&text, &named, cluster.address(member));
+        text = replace(&text, &named, BACKENDS, cluster.address(member));
     }
     let file = directory.join("haproxy.cfg");
     fs::write(&file, text).expect("the scratch directory is writable");
     file
 }
 
-fn replace_one(text: &str, named: &str, address: SocketAddr) -> String {
-    assert_eq!(text.matches(named).count(), 1, "{named} in the configuration");
+fn replace(text: &str, named: &str, count: usize, address: SocketAddr) -> String {
+    assert_eq!(text.matches(named).count(), count, "{named} in the configuration");
     text.replace(named, &address.to_string())
 }

@@ -25,7 +25,7 @@ pub struct Offer {
     pub term: u64,
     /// It leads, and wants more sessions.
     pub has_room: bool,
-    /// It is draining, or its disk is full.
+    /// It is draining, or its disk or its memory for jobs is full.
     pub refuses_puts: bool,
     /// The cluster's epoch for new sessions. It is `None`, and the client must predict nothing, unless the member
     /// leads and no limit is near.

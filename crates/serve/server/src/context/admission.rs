@@ -139,6 +139,11 @@ impl Admission {
         }
     }
 
+    /// Whether all puts are refused for lack of job memory.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.still_refuses(self.memory.jobs_room())
+    }
+
     fn still_refuses(&self, room: u64) -> bool {
         let mut since = self.refuses_since.lock();
         since.take_if(|evicted| {

@@ -52,6 +52,9 @@ const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the view and the offer are compared with the cluster. That is once for all trunks.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
+/// An upper bound for the disk space that a put takes besides two copies of its body, bytes.
+const PUT_OVERHEAD_BYTES_MAX: u64 = 8 << 10;
+
 /// What all connections of a member share.
 pub(crate) struct ServerContext {
     incarnation: Arc<OwnIncarnation>,
@@ -185,7 +188,7 @@ impl ServerContext {
         loop {
             let (usable, workable) = (all.clone(), all.clone());
             let mut offer = Offer { usable, workable, accepts_notes: true, ..Offer::default() };
-            offer.refuses_puts = self.is_draining() || !self.facts.storage.has_room();
+            offer.refuses_puts = self.refuses_puts();
             if let Some(term) = member.leading_term().filter(|_| !self.is_stopping()) {
                 offer.term = term;
                 offer.has_room = !offer.refuses_puts && self.clients.invites_channels();
@@ -259,6 +262,14 @@ impl ServerContext {
             }
             verdict => verdict,
         }
+    }
+
+    /// Whether agents and balancers should send puts to another member.
+    fn refuses_puts(&self) -> bool {
+        // Puts seldom use up a disk to the last byte: they stop at a remainder that is too small for them.
+        let needed = 2 * u64::from(self.job_size_max()) + PUT_OVERHEAD_BYTES_MAX;
+        let lacks_disk = self.facts.storage.left_bytes().is_some_and(|left| left < needed);
+        self.is_draining() || lacks_disk || self.admission.has_given_up()
     }
 
     fn has_disk_for(&self, body_bytes: usize) -> bool {

@@ -30,6 +30,8 @@ impl TrunkState {
             match (note, self.find(channel)) {
                 (Note::Peer(address), Some(found)) => found.peer = Some(Box::new(address)),
                 (Note::Version(version), _) => {
+                    // Only now is it an agent: a balancer's check opens a trunk too, and reports nothing.
+                    self.contact.set_sessions(self.channels.len());
                     self.contact.set_version(&version);
                     ClientTooOld::check(Some(self.version.insert(version)))?;
                 }

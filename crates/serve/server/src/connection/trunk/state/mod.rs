@@ -105,9 +105,8 @@ impl TrunkState {
     pub(super) fn new(
         server: Arc<ServerContext>,
         transport: &Connection,
-        mut contact: Contact,
+        contact: Contact,
     ) -> Self {
-        contact.set_sessions(0);
         let mut output = BytesMut::new();
         Reply::Trunk { member: server.member(), job_size_max: server.job_size_max() }
             .encode(&mut output);
