@@ -3,6 +3,7 @@
 "use strict";
 
 const assert = require("node:assert");
+const http = require("node:http");
 const path = require("node:path");
 const readline = require("node:readline");
 const axe = require("axe-core");
@@ -297,10 +298,49 @@ const scenarios = {
     await link(page, "Undo").click();
     await timed("and back", button(page, "Move"), page.getByText("Done: "), LONG);
   },
+
+  /** A page of another origin sends puts to the URL, which is a client port. Each body names its way. */
+  async stranger(page) {
+    const site = http.createServer((_, response) => response.setHeader("content-type", "text/html").end(STRANGER));
+    await new Promise((resolve) => site.listen(0, "127.0.0.1", resolve));
+    await page.goto(`http://127.0.0.1:${site.address().port}/`);
+    for (const way of ["fetch", "form", "beacon"]) {
+      const failed = page.waitForEvent("requestfailed", (request) => request.url() === url + way);
+      await page.evaluate(([way, url]) => send[way](url + way, put(way)), [way, url]);
+      assert.match((await failed).failure().errorText, NO_HTTP, "the request has reached the port");
+    }
+    await page.evaluate((url) => send.socket(url.replace("http", "ws"), put("socket")), url);
+  },
 };
 
+/** A browser sends these without asking the other side first. A WebSocket can carry text only in its handshake. */
+const STRANGER = String.raw`<!doctype html><main><iframe name="hidden"></iframe>
+<form method="post" enctype="text/plain" target="hidden"><textarea></textarea></form></main>
+<script>
+  const put = (body) => "put 0 0 60 " + body.length + "\r\n" + body + "\r\nquit\r\n";
+  const send = {
+    fetch: (url, body) => void fetch(url, { method: "POST", mode: "no-cors", body }).catch(() => {}),
+    form(action, name) {
+      const form = Object.assign(document.forms[0], { action });
+      form.elements[0].name = name;
+      form.submit();
+    },
+    beacon: (url, body) => navigator.sendBeacon(url, body),
+    socket: (url, body) => new Promise((resolve) => {
+      const socket = new WebSocket(url + body);
+      socket.onopen = () => socket.send(body);
+      socket.onclose = () => resolve();
+    }),
+  };
+</script>`;
+
+/** What Chromium reports if a port has read its request, and does not speak HTTP. */
+const NO_HTTP = /ERR_(EMPTY_RESPONSE|INVALID_HTTP_RESPONSE|CONNECTION_RESET|CONNECTION_CLOSED)/;
+
 /** The error that a scenario brings about. */
-const EXPECTED = { kill: /ERR_CONNECTION_/, tour: /status of 400/, finished: /status of 409/ };
+const EXPECTED = {
+  kill: /ERR_CONNECTION_/, tour: /status of 400/, finished: /status of 409/, stranger: /net::ERR_|WebSocket connection/,
+};
 
 (async () => {
   const args = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",

@@ -9,8 +9,8 @@ use super::{PASSWORD, Visitor, flags, guarded, put, start};
 use crate::memory::peak_bytes;
 use crate::metrics::member_port;
 use crate::support::{
-    Client, Cluster, ClusterOptions, Server, ServerOptions, cluster_options, left_out,
-    number_from_environment,
+    Client, Cluster, ClusterOptions, Server, ServerOptions, Target, Transport, agent_of,
+    cluster_options, left_out, number_from_environment,
 };
 
 /// A body that has made a worker fail: the amount is a text. It would also harm a careless page.
@@ -22,6 +22,9 @@ const ODD_TUBE: &str = "$(alert(1));lt;/../+x_";
 
 /// The jobs of a large queue, unless `BEANPOLE_JOBS` says it. There are a hundredth as many tubes.
 const JOBS: u64 = 50_000;
+
+/// More jobs than the page of a stranger tries to put.
+const STRANGER_JOBS_MAX: usize = 16;
 
 /// Chromium, driven by a scenario of the script.
 pub(crate) struct Person {
@@ -237,4 +240,33 @@ fn fill(client: &mut Client, tube: &str, jobs: usize) {
         let reply = client.reply_line().expect("it is served");
         assert!(reply.starts_with("INSERTED"), "{reply}");
     }
+}
+
+/// Lets a page of another origin send puts to a client port. Returns the bodies of the jobs that are there then.
+fn jobs_from_a_stranger(port: u16) -> Option<Vec<String>> {
+    Person::start("stranger", port)?.finish();
+    let mut worker = Client::tcp(port).expect("the port is open");
+    let replies = std::iter::repeat_with(|| worker.ask("reserve-with-timeout 1").expect("a reply"));
+    let jobs = replies.take_while(|reply| reply != "TIMED_OUT").take(STRANGER_JOBS_MAX);
+    Some(jobs.map(|it| it.split_whitespace().last().expect("a body").to_owned()).collect())
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_page_of_another_origin_puts_jobs_into_beanstalkd_but_not_into_a_server_or_an_agent() {
+    let server = Server::with_flags(Target::Beanpole, &[]);
+    let agent = agent_of(&[server.address().parse().expect("it listens on TCP")]);
+    for port in [server.port().expect("it listens on TCP"), agent.address().port()] {
+        let Some(jobs) = jobs_from_a_stranger(port) else { return };
+        assert!(jobs.is_empty(), "{jobs:?}");
+    }
+    if Target::Beanstalkd.program().is_none() {
+        return left_out("a web page that puts jobs: beanstalkd is not installed");
+    }
+    let beanstalkd = Server::start(
+        Target::Beanstalkd,
+        ServerOptions { transport: Transport::Tcp, ..Default::default() },
+    );
+    let jobs = jobs_from_a_stranger(beanstalkd.port().expect("it listens on TCP"));
+    assert_eq!(jobs.expect("the browser was there"), ["fetch", "form", "beacon"]);
 }
