@@ -102,6 +102,7 @@ impl Queue {
     pub(super) fn time_out(&mut self, id: JobId, deadline: LogicalTime, work: &mut Work) {
         self.totals.job_timeouts += 1;
         self.note_lapse(id);
+        self.note_loss(id);
         let is_counted = self.tube(self.job(id).tube).rules.as_deref().is_some_and(counts_failures);
         if is_counted && !self.could_be_finished(id, deadline) {
             return self.make_ready(id, work);
@@ -116,6 +117,13 @@ impl Queue {
             let lapse = Lapse { reserved_at: self.clock.before(held), delay: job.delay };
             self.lapses.add(id, worker, lapse);
         }
+    }
+
+    /// Counts a lost worker for [`Self::poison_job`], whatever the tube's rules are.
+    fn note_loss(&mut self, id: JobId) {
+        let job = self.job(id);
+        let (tube, ttr) = (job.tube, Duration::from_secs(job.ttr.into()));
+        self.losses.add(id, tube, ttr, self.clock);
     }
 
     /// Ends a reservation, and counts one failure of its job.
@@ -145,6 +153,9 @@ impl Queue {
     /// Releases a reserved job whose session is closing, and counts a failure if the client
     /// disconnected, and either the job is overdue or the rules ask for that.
     pub(super) fn return_job(&mut self, id: JobId, ended_by: EndedBy, work: &mut Work) {
+        if ended_by == EndedBy::Client {
+            self.note_loss(id);
+        }
         let job = self.job(id);
         let is_overdue = job.is_overdue();
         let is_counted =

@@ -2,15 +2,20 @@
 //! `apply::operator` retries them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use beanpole_protocol::admin::{
     FailedGroup, FailedSelection, FailureReason, FailureStatus, TRASH_PREFIX,
 };
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 
-use crate::ids::{LogicalTime, TubeId};
+use crate::ids::{JobId, LogicalTime, TubeId};
 use crate::ops::peer::Peer;
 use crate::state::{Job, JobState, Order, Queue};
+
+/// A poison job has lost so many workers, over at least this time. A deployment or a short crash loop stays below that.
+const POISON_LOSSES_MIN: u32 = 10;
+const POISON_SPAN_MIN: Duration = Duration::from_secs(60);
 
 /// The original tube of a failed job if it is known, and the reason.
 type Verdict<'a> = (Option<&'a TubeName>, FailureReason);
@@ -52,6 +57,20 @@ impl FailedFilter {
 }
 
 impl Queue {
+    /// The oldest job whose workers keep disconnecting or timing out, in a tube without `max_failures`, and how often
+    /// that has happened. A `release` does not count. No job is read from disk, and members may differ.
+    pub fn poison_job(&self, now: LogicalTime) -> Option<(JobId, u32)> {
+        let will_run_again = |id: JobId, tube: TubeId| {
+            self.jobs.get(&id).is_some_and(|job| {
+                job.tube == tube && !matches!(job.state, JobState::Buried { .. })
+            }) && self.tube(tube).rules.as_ref().is_none_or(|it| it.max_failures().is_none())
+        };
+        let lasting = self.losses.ongoing(now).filter(|(_, it)| {
+            it.count >= POISON_LOSSES_MIN && it.last.since(it.first) >= POISON_SPAN_MIN
+        });
+        lasting.filter(|(id, it)| will_run_again(*id, it.tube)).map(|(id, it)| (id, it.count)).min()
+    }
+
     /// Why a job counts as failed, if it does. A reserved job counts only if it has a failure
     /// record.
     pub fn failure_status(&self, job: &Job, now: LogicalTime) -> Option<FailureStatus> {

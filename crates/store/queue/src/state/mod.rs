@@ -16,6 +16,7 @@ mod job;
 mod key;
 mod lapses;
 mod line;
+mod losses;
 mod member;
 pub(crate) mod outcome;
 mod pause;
@@ -61,6 +62,7 @@ pub use self::job::{Body, ColdBody, Job, JobTime};
 pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
 pub(crate) use self::key::{KeyHash, KeyOrder, PersistedKey};
 pub(crate) use self::lapses::{Lapse, Lapses};
+use self::losses::Losses;
 pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
 pub(crate) use self::pool::{PersistedPool, Pool, Shaped};
@@ -132,6 +134,7 @@ pub struct Queue {
     pub(crate) heads_changed: BTreeSet<TubeId>,
     pub(crate) times: PendingTimes,
     pub(crate) lapses: Lapses,
+    pub(crate) losses: Losses,
     /// The failures of the entry that is being applied, until the observer is told.
     pub(crate) failure_events: Vec<FailureEvent>,
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -219,6 +222,7 @@ impl Queue {
             heads_changed: BTreeSet::new(),
             times: PendingTimes::default(),
             lapses: Lapses::default(),
+            losses: Losses::default(),
             failure_events: Vec::new(),
             checkpoint: None,
             hot_tubes: BTreeSet::new(),
