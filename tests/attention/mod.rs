@@ -4,5 +4,6 @@ mod agent_tests;
 mod cause_tests;
 mod heartbeat_tests;
 mod kind_tests;
+mod progress_tests;
 mod scene;
 mod truth_tests;

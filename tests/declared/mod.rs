@@ -4,5 +4,6 @@ mod client_tests;
 mod disaster_tests;
 mod membership_tests;
 mod mistake_tests;
+mod replacement_tests;
 mod scene;
 mod stranger_tests;

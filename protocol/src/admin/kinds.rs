@@ -43,7 +43,7 @@ kinds! {
         RolledBack = "rolled-back",
         /// Agents cannot connect to a member that serves.
         AgentCutOff = "agent-cut-off",
-        /// A member's certificate is invalid, or about to expire.
+        /// A member's certificate is invalid or about to expire, or that of a connected agent has expired.
         Certificate = "certificate",
         /// A member has rejected its changed certificates or tokens.
         Reload = "reload",
@@ -81,6 +81,14 @@ kinds! {
         BackupStopped = "backup-stopped",
         /// A `move` or an `import` was interrupted, and has left staged jobs.
         Transfer = "transfer",
+        /// A job keeps losing its worker, and no rule will end that.
+        PoisonJob = "poison-job",
+        /// Jobs wait, and no worker has run any job for ten minutes.
+        Stalled = "stalled",
+        /// Empty peers have formed this cluster in the place of another one.
+        QueueReplaced = "queue-replaced",
+        /// A recovery or a restore has left too few members to tolerate a failure.
+        RedundancyLost = "redundancy-lost",
     }
 }
 

@@ -29,7 +29,7 @@ pub enum SetupRequest {
     FinishUpgrade,
     /// Hide a kind of advice until its cause changes.
     Dismiss {
-        /// The name of an [`AdviceKind`](super::AdviceKind).
+        /// The name of an [`AdviceKind`](super::AdviceKind), or that of the problem `queue-replaced`.
         kind: String,
         /// Show it again instead.
         is_undone: bool,
@@ -74,6 +74,25 @@ pub struct Standing {
     pub has_quorum: bool,
     /// Whether it follows a declaration.
     pub is_declared: bool,
+}
+
+/// What a recovery or a restore needs to leave a note for the new cluster.
+impl Setup {
+    /// The file in a data directory that has the [`Self::notes_text`].
+    pub const NOTES_FILE: &str = "advice";
+
+    /// The key of the note that the old cluster could tolerate a failure. Its value becomes empty when the new one can.
+    pub const WAS_REDUNDANT: &str = "was-redundant";
+
+    /// The fewest voters that tolerate a failure.
+    pub const REDUNDANT_VOTERS_MIN: usize = 3;
+
+    /// The id of the cluster, and then a line with the key, the version and the value of each note.
+    pub fn notes_text(cluster: &str, notes: &SetupNotes) -> String {
+        let lines =
+            notes.iter().map(|(key, (version, value))| format!("{key} {version} {value}\n"));
+        std::iter::once(format!("{cluster}\n")).chain(lines).collect()
+    }
 }
 
 /// Each text completes a sentence for an operator.

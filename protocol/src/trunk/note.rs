@@ -29,6 +29,12 @@ pub enum Note {
         /// How many of those were puts.
         puts: u32,
     },
+    /// `note certificate expired` or `note certificate current`: the certificate with which an agent would connect now.
+    /// A member cannot tell that, because a trunk keeps the certificate with which it has begun.
+    Certificate {
+        /// It holds until the next such note, or the end of the trunk.
+        has_expired: bool,
+    },
 }
 
 impl Note {
@@ -38,6 +44,8 @@ impl Note {
         let payload = match self {
             Self::Version(version) => format!("note version {version}\r\n"),
             Self::Peer(address) => format!("note peer {address}\r\n"),
+            Self::Certificate { has_expired: true } => "note certificate expired\r\n".to_owned(),
+            Self::Certificate { has_expired: false } => "note certificate current\r\n".to_owned(),
             Self::Unknown => "note \r\n".to_owned(),
             Self::Unreached(members) => unreached_line(members),
             Self::Refused { reason, commands, puts } => {
@@ -59,6 +67,8 @@ impl Note {
         match line.split_once(' ') {
             Some(("version", version)) => Some(Self::Version(version.to_owned())),
             Some(("peer", address)) => address.parse().ok().map(Self::Peer),
+            Some(("certificate", "expired")) => Some(Self::Certificate { has_expired: true }),
+            Some(("certificate", "current")) => Some(Self::Certificate { has_expired: false }),
             None if line == "unreached" => Some(Self::Unreached(Vec::new())),
             Some(("unreached", ids)) => {
                 ids.split(' ').map(|id| id.parse().ok()).collect::<Option<_>>().map(Self::Unreached)
@@ -106,6 +116,8 @@ mod tests {
         for (note, line) in [
             (Note::Unreached(vec![2, 3]), "note unreached 2 3\r\n"),
             (Note::Unreached(vec![]), "note unreached\r\n"),
+            (Note::Certificate { has_expired: true }, "note certificate expired\r\n"),
+            (Note::Certificate { has_expired: false }, "note certificate current\r\n"),
             (refused, "note refused 3 2 job size\r\n"),
         ] {
             let ClientFrame::Do { payload, .. } = note.frame(ChannelNumber(1)) else { panic!() };

@@ -4,13 +4,13 @@ use clap::Args;
 
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
-use beanpole_protocol::admin::{AdviceKind, Request, SetupRequest};
+use beanpole_protocol::admin::{AdviceKind, ProblemKind, Request, SetupRequest};
 
 /// Hide a piece of advice in `cluster status` until its cause changes, or for good if it recurs by design
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// Its kind, as `cluster status` shows it
-    #[arg(value_name = "KIND", value_parser = AdviceKind::NAMES.to_vec())]
+    /// Its kind, as `cluster status` shows it. Of the problems, only queue-replaced can be dismissed
+    #[arg(value_name = "KIND", value_parser = [AdviceKind::NAMES, &[ProblemKind::QueueReplaced.name()]].concat())]
     kind: String,
 
     /// Show it again

@@ -34,4 +34,4 @@ pub use peers::Peers;
 pub use report::Introduction;
 #[doc(hidden)]
 pub use wire::decode_for_fuzzing;
-pub use wire::{PROBE_BYTE, introduction};
+pub use wire::{PROBE_BYTE, introduction, report_replacement};

@@ -25,6 +25,9 @@ pub trait Member: Administrator {
     /// Accepts the tokens of these clients, in place of those that were declared before.
     fn admit(&self, clients: &[DeclaredClient]);
 
+    /// Raises the problem that this cluster has taken the place of another one.
+    fn note_replacement(&self) -> BoxFuture<'_, ()>;
+
     /// Starts or stops answering puts with `DRAINING`.
     fn refuse_puts(&self, refuses: bool);
 

@@ -14,8 +14,10 @@ pub(crate) enum Question {
     Report { asker: Option<(String, u64)> },
     /// Asks the leader for a new member id.
     Enrol { address: String },
-    /// The only question that a client may ask.
+    /// A client asks how to reach the cluster.
     Introduction,
+    /// A client reports that it knew another cluster at these addresses.
+    Replaced,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -24,6 +26,7 @@ pub(crate) enum Answer {
     Report(Report),
     Enrolled { cluster: String, member: u64 },
     Introduction(Introduction),
+    Noted,
     Refused(String),
 }
 

@@ -33,6 +33,10 @@ impl Peers {
                 self.enrol(member, &address).await.unwrap_or_else(Answer::Refused)
             }
             (Some(client), Question::Introduction) => introduce(member, declaration, client),
+            (Some(_), Question::Replaced) => {
+                member.note_replacement().await;
+                Answer::Noted
+            }
             (None, _) => Answer::Refused(
                 "this is the members' secret: declare an agent or an operator with its own"
                     .to_owned(),

@@ -340,6 +340,9 @@ impl Member for Restored {
         unreachable!()
     }
     fn admit(&self, _: &[DeclaredClient]) {}
+    fn note_replacement(&self) -> BoxFuture<'_, ()> {
+        unreachable!()
+    }
     fn refuse_puts(&self, refuses: bool) {
         self.refuses_puts.store(refuses, Ordering::Relaxed);
     }

@@ -78,6 +78,15 @@ pub async fn introduction(address: &str, secret: &DeclaredSecret) -> Result<Intr
     }
 }
 
+/// Tells the member at `address` that the client with this secret knew another cluster there.
+///
+/// # Errors
+///
+/// It has not answered. A refusal is no error, because a member of the last release does not know the question.
+pub async fn report_replacement(address: &str, secret: &DeclaredSecret) -> Result<(), String> {
+    ask(&Endpoint::shared(address), secret, &Question::Replaced).await.map(drop)
+}
+
 pub(crate) fn refusal(answer: Answer) -> String {
     match answer {
         Answer::Refused(reason) => reason,

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::cluster::Cluster;
-use super::enrolment::{Leaving, admit, enrol};
+use super::enrolment::{Leaving, admit, enrol, has_replaced_known};
 use super::error::{SetupError, cannot};
 use super::files::{Directory, FILE_BYTES_MAX};
 use super::renewal::CA;
 use beanpole_admin::{HEAD_START, gather};
-use beanpole_declared::{DeclaredSecret, Introduction, introduction};
+use beanpole_declared::{DeclaredSecret, Introduction, introduction, report_replacement};
 use beanpole_protocol::Credentials;
 use beanpole_system::disk::read_small_file;
 use beanpole_tls::Tls;
@@ -66,6 +66,10 @@ impl DeclaredAccess {
         let cluster =
             Cluster::at(credentials(&name, &secret)?, (ca, tls), vec![address.clone()]).await?;
         let cluster = Cluster { listed: Some(members), is_declared: true, ..cluster };
+        // A `login` or `--force` is deliberate. The report comes first, because the profile then forgets the old cluster.
+        if leaving == Leaving::IfGone && has_replaced_known(dir, &cluster).await? {
+            report_replacement(address, &secret).await.map_err(SetupError::Refused)?;
+        }
         enrol(dir, admit(dir, cluster, leaving, false).await?, None).await
     }
 

@@ -56,10 +56,7 @@ pub(crate) async fn admit(
     is_invited_anew: bool,
 ) -> Result<Cluster, SetupError> {
     let Some(ca) = dir.find_lossy(CA)? else { return Ok(cluster) };
-    // A profile knows the former CAs only from the chain of its certificate.
-    let chain = dir.find_lossy(CERTIFICATE)?.unwrap_or_default();
-    let former = Some(cluster.ca.as_str()).filter(|it| is_replaced(it, &chain));
-    let known = Lineage::of(&ca, former.into_iter(), KeyFiles::generation_in(&dir.0).unwrap_or(0));
+    let known = known_lineage(dir, &ca, &cluster)?;
     // systemd makes the state directory a link.
     let (place, address) =
         (dir.0.canonicalize().unwrap_or_else(|_| dir.0.clone()), cluster.addresses[0].clone());
@@ -106,6 +103,32 @@ pub(crate) async fn admit(
             }
         },
     }
+}
+
+/// Whether `cluster` has formed from empty disks, at an address of the cluster that the profile in `dir` knows.
+pub(crate) async fn has_replaced_known(
+    dir: &Directory,
+    cluster: &Cluster,
+) -> Result<bool, SetupError> {
+    // A damaged file proves nothing about the cluster.
+    let is_other = |ca: &String| *ca != cluster.ca && Tls::trusting(CA, ca).is_ok();
+    let Some(ca) = dir.find_lossy(CA)?.filter(is_other) else { return Ok(false) };
+    let known = known_lineage(dir, &ca, cluster)?;
+    let members = MemberList::parse(&dir.find_lossy(MEMBERS)?.unwrap_or_default());
+    let addresses = members.member_addresses();
+    let is_in_its_place = cluster.listed.iter().flatten().any(|it| addresses.contains(it));
+    let is_restored = cluster.generation() > 0;
+    Ok(is_in_its_place
+        && !is_restored
+        && compare_keys(&known, &cluster.lineage().await) == Relation::Unrelated
+        && answering_member(dir).await.is_none())
+}
+
+/// A profile knows the former CAs only from the chain of its certificate.
+fn known_lineage(dir: &Directory, ca: &str, offered: &Cluster) -> Result<Lineage, SetupError> {
+    let chain = dir.find_lossy(CERTIFICATE)?.unwrap_or_default();
+    let former = Some(offered.ca.as_str()).filter(|it| is_replaced(it, &chain));
+    Ok(Lineage::of(ca, former.into_iter(), KeyFiles::generation_in(&dir.0).unwrap_or(0)))
 }
 
 /// Refuses a declared cluster that cannot have been restored from the known one. It may be unrelated, or have formed from

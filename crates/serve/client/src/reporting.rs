@@ -1,12 +1,14 @@
 //! Sends a proxy's reports as notes. Nothing is sent while all is well.
 
+use std::sync::atomic::Ordering;
+
 use beanpole_protocol::trunk::{ChannelNumber, Note};
 use beanpole_system::clock::since_boot;
 
 use super::state::{Members, Trunk};
 
 impl Members {
-    /// Tells every member about a change of the unreached ones, and one member about new refusals.
+    /// Tells every member about a change of the unreached ones or of the certificate, and one member about new refusals.
     pub(super) fn send_reports(&self) {
         let Some(reports) = &self.reports else { return };
         let mut trunks = self.roster.lock().trunks.clone();
@@ -21,7 +23,11 @@ impl Members {
             missing.iter_mut().for_each(|member| member.is_up = false);
         }
         let unreached = reports.lock().unreached(&missing, failing_addresses, since_boot());
+        let has_expired = self.security.borrow().has_expired();
         for trunk in &trunks {
+            if trunk.has_reported_expiry.swap(has_expired, Ordering::Relaxed) != has_expired {
+                trunk.send_note(&Note::Certificate { has_expired });
+            }
             let before = std::mem::replace(&mut *trunk.reported.lock(), unreached.clone());
             if before != unreached {
                 trunk.send_note(&Note::Unreached(unreached.clone()));

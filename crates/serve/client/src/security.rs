@@ -33,6 +33,16 @@ impl Security {
         self
     }
 
+    #[cfg(feature = "tls")]
+    pub(super) fn has_expired(&self) -> bool {
+        self.tls.as_ref().and_then(|tls| tls.seconds_left()).is_some_and(|left| left <= 0)
+    }
+
+    #[cfg(not(feature = "tls"))]
+    pub(super) fn has_expired(&self) -> bool {
+        false
+    }
+
     /// Runs the TLS handshake with the member at `address`, if TLS is used.
     #[cfg(feature = "tls")]
     pub(super) async fn secure(&self, mut stream: Stream, address: &str) -> io::Result<Stream> {

@@ -108,6 +108,8 @@ pub(super) struct Trunk {
     pub(super) crowd: AtomicU32,
     /// The unreached members that this one was last told of.
     pub(super) reported: Mutex<Vec<u64>>,
+    /// This member was last told that the client's certificate has expired.
+    pub(super) has_reported_expiry: AtomicBool,
     pub(super) job_size_max: u32,
     pub(super) stream: Stream,
     pub(super) output: Mutex<Output>,

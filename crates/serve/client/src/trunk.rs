@@ -68,6 +68,7 @@ impl Trunk {
             offer: Mutex::new(Arc::new(offer)),
             crowd: AtomicU32::new(0),
             reported: Mutex::default(),
+            has_reported_expiry: false.into(),
             member,
             job_size_max,
 

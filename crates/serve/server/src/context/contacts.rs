@@ -1,6 +1,6 @@
 //! Remembers which tokens are used at this member, from which hosts, and what agents report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,6 +44,8 @@ struct Host {
     /// The members that each open trunk has reported as unreachable. A report ends with its trunk, which is closed
     /// after a few seconds of silence, so a host that is switched off leaves none behind.
     trunks: BTreeMap<u64, Vec<u64>>,
+    /// The open trunks whose agents have reported that their certificates have expired.
+    expired_trunks: BTreeSet<u64>,
     polls: Polls,
     version: Option<String>,
     connections: u64,
@@ -94,6 +96,19 @@ impl Contacts {
             agents.extend(host.lock().trunks.values().filter(|it| is_wanted(it)).map(link));
         }
         agents
+    }
+
+    /// The connected agents that could not connect again, because their certificates have expired.
+    pub(crate) fn expired_agents(&self) -> Vec<AgentLink> {
+        let hosts = self.hosts.lock();
+        let expired = hosts.iter().filter(|(_, host)| !host.lock().expired_trunks.is_empty());
+        expired
+            .map(|((token, address), _)| AgentLink {
+                token: token.clone(),
+                address: address.clone().unwrap_or_default(),
+                unreached: Vec::new(),
+            })
+            .collect()
     }
 
     /// Notes that the holder of `token` has asked for the members. A trunk from any address counts as its own, because
@@ -196,6 +211,15 @@ impl Contact {
         self.host.lock().trunks.insert(self.number, members);
     }
 
+    /// Replaces the trunk's report of whether its agent's certificate has expired.
+    pub(crate) fn set_expired(&self, has_expired: bool) {
+        let trunks = &mut self.host.lock().expired_trunks;
+        match has_expired {
+            true => trunks.insert(self.number),
+            false => trunks.remove(&self.number),
+        };
+    }
+
     /// Notes a renewal. The host's open connections keep showing the previous certificate.
     pub(crate) fn set_certified_until(&self, unix: u64) {
         self.host.lock().certified_until = Some(unix);
@@ -207,6 +231,7 @@ impl Drop for Contact {
         let mut host = self.host.lock();
         host.connections -= 1;
         host.trunks.remove(&self.number);
+        host.expired_trunks.remove(&self.number);
         host.sessions -= self.sessions;
         host.left_at = since_boot();
     }

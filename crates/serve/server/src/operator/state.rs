@@ -36,6 +36,10 @@ pub(super) struct Survey {
     pub(super) has_overdue_jobs: bool,
     /// This member has been in drain mode for a minute.
     pub(super) keeps_draining: bool,
+    /// Why this member has refused puts for a minute, while the cluster has accepted none.
+    pub(super) refusing_all: Vec<&'static str>,
+    /// Jobs have waited for ten minutes, in which no job has run.
+    pub(super) is_stalled: bool,
     /// A backup has missed them, and they are not back yet.
     pub(super) lacks_key_files: bool,
     /// A time zone that a schedule names, and this member does not know.

@@ -89,6 +89,10 @@ impl Member for Operator {
         self.names().inspect(|names| names.declare(clients.iter().map(token)));
     }
 
+    fn note_replacement(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.note_replaced_queue())
+    }
+
     fn refuse_puts(&self, refuses: bool) {
         self.server.await_peers(refuses);
     }

@@ -1,10 +1,10 @@
-//! Which agents cannot reach a member, and which would lose their last one if this member stopped.
+//! Which agents cannot reach a member or could not reconnect, and which would lose their last one if this member stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::AgentLink;
 use crate::operator::state::Operator;
-use beanpole_protocol::admin::{AdviceKind, Agents, Reply, ShareRequest};
+use beanpole_protocol::admin::{AdviceKind, Agents, Problem, ProblemKind, Reply, ShareRequest};
 
 /// The most agents that a problem or a check names.
 const NAMED_MAX: usize = 5;
@@ -26,6 +26,15 @@ impl Operator {
             .map(of_member)
             .filter(|(_, agents)| agents.count > 0)
             .collect()
+    }
+
+    /// It names no member, so that all of them report the same problem.
+    pub(super) fn expired_agents_problem(&self) -> Option<Problem> {
+        let agents = named(self.server.contacts.expired_agents().iter());
+        let text = || format!("{agents} cannot connect again, because of an expired certificate");
+        let fix = "read in the agent's log why the renewal fails, and check its disk and its clock. If you have issued \
+                   the certificate yourself, replace its file. Until then, restart neither the agent nor a member";
+        (agents.count > 0).then(|| ProblemKind::Certificate.found(text(), fix))
     }
 
     /// The token of each trunk. None if this member could not serve them.

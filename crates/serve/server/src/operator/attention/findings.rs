@@ -39,6 +39,7 @@ impl Operator {
             .chain(self.old_client_problem(member))
             .chain(self.health_problems(member))
             .chain(self.refused_puts_problem(member))
+            .chain(self.expired_agents_problem())
             .collect();
         Findings {
             settings: self.settings.clone(),
@@ -145,6 +146,7 @@ impl Operator {
         let spells = self.server.admission().spells();
         reasons.extend(spells.filter(|(_, it)| it.duration() >= REFUSALS_LASTING).map(|it| it.0));
         reasons.extend(self.survey.lock().keeps_draining.then_some("draining"));
+        reasons.extend(&self.survey.lock().refusing_all);
         let reasons = Vec::from_iter(reasons).join(", ");
         let text = || format!("member {member} has refused puts for over a minute: {reasons}");
         let fix =

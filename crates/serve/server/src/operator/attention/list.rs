@@ -50,20 +50,38 @@ impl Operator {
         [
             links(ProblemKind::Unreachable, "reach", unreachable_fix, |it| &it.unreachable),
             links(ProblemKind::Dns, "resolve", DNS_FIX, |it| &it.unresolved),
-            all.values().flat_map(|it| it.problems.clone()).collect(),
+            distinct(all.values().flat_map(|it| &it.problems)),
             differing_settings(all),
             cut_off_agents(all).into_iter().collect(),
-            // A member that does not serve may have missed the last backup or step.
+            self.replaced_queue_problem().into_iter().collect(),
+            // A member that does not serve may have missed the last backup, step, job or member.
             match own.is_closed {
                 true => Vec::new(),
                 false => self
                     .stopped_backup_problem()
                     .into_iter()
                     .chain(self.transfer_problem())
+                    .chain(self.poison_job_problem())
+                    .chain(self.stall_problem())
+                    .chain(self.lost_redundancy_problem())
                     .collect(),
             },
         ]
         .concat()
+    }
+
+    /// It names no tube, because not every reader of the list may see that.
+    fn poison_job_problem(&self) -> Option<Problem> {
+        let (job, losses) = self.member.read(|queue, now| queue.poison_job(now))?;
+        let id = job.0;
+        let text = format!(
+            "job {id} has lost its worker {losses} times to a disconnect or its TTR, and no rule limits its retries"
+        );
+        let fix = format!(
+            "find its tube with `beanpole tube job {id}`, and run `beanpole tube set TUBE max_failures=5 --inherit`, or \
+             declare that rule. If the job is only slow, also raise its TTR"
+        );
+        Some(ProblemKind::PoisonJob.found(text, &fix))
     }
 
     /// Names one interrupted transfer at a time. The status lists them all.
@@ -110,6 +128,12 @@ impl Operator {
         let voters = self.member.voters();
         voters.iter().filter(|id| !is_lost(id)).count() > voters.len() / 2
     }
+}
+
+/// Several members may have found the same problem.
+fn distinct<'a>(problems: impl Iterator<Item = &'a Problem>) -> Vec<Problem> {
+    let mut seen = BTreeSet::new();
+    problems.filter(|it| seen.insert(&it.text)).cloned().collect()
 }
 
 /// One problem for any number of agents. A member that serves nobody is a problem of its own, and not theirs.

@@ -1,8 +1,9 @@
 //! Everything that needs a person: the problems and the advice that the status, the console and the alerts show.
 //!
 //! Each member examines itself: `findings` looks at the server, `health` at its disk and quorum, and `agents` at its
-//! clients. `periodic` runs the checks that take too long for a request. `beanpole_raft` only exchanges the results.
-//! `list` merges those of all members into one list of problems, and `advice` judges the setup.
+//! clients. `periodic` runs the checks that take too long for a request, and `trends` compares their results.
+//! `beanpole_raft` only exchanges the findings. `list` merges those of all members into one list of problems, and
+//! `advice` judges the setup.
 
 pub(super) mod advice;
 mod agents;
@@ -10,3 +11,4 @@ pub(super) mod findings;
 mod health;
 mod list;
 pub(super) mod periodic;
+mod trends;

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::trends::{RefusedPuts, Stall};
 use crate::operator::jobs::backlog::{is_backlog, ready_jobs};
 use crate::operator::state::{Operator, SLICE_PAUSE};
 use beanpole_admin::attention::Workforce;
 use beanpole_coordination::schedule::{Schedule, ScheduleError};
+use beanpole_protocol::CommandName;
 use beanpole_protocol::admin::{Contact, MemberStatus, Role};
 use beanpole_queue::{LogicalTime, Queue, TubeId, TubeStats};
 
@@ -44,6 +46,7 @@ impl Operator {
         let mut neglected = BTreeSet::new();
         let mut overdue_surveys: u32 = 0;
         let mut draining_surveys: u32 = 0;
+        let (mut refused_puts, mut stall) = (RefusedPuts::default(), Stall::default());
         loop {
             sleep(INTERVAL).await;
             let members = self.member.local_status().members.into_iter().filter(is_behind);
@@ -57,19 +60,33 @@ impl Operator {
             };
             draining_surveys =
                 if self.server.is_draining() { draining_surveys.saturating_add(1) } else { 0 };
+            let (counters, now) =
+                (self.member.read(|queue, _| queue.counters()), self.server.uptime());
+            let refusing_all = refused_puts.survey(counters.total_jobs, self.refused_puts(), now);
+            let is_idle = !neglected.is_empty() && counters.current_jobs_reserved == 0;
+            let deletes = counters.commands[CommandName::Delete as usize];
             {
                 let mut survey = self.survey.lock();
+                survey.refusing_all = refusing_all;
+                survey.is_stalled = stall.survey(is_idle, deletes, now);
                 survey.keeps_draining = draining_surveys >= DRAINING_SURVEYS;
                 survey.has_neglected_tube = !neglected.is_disjoint(&neglected_before);
                 survey.has_overdue_jobs = overdue_surveys >= OVERDUE_SURVEYS;
                 (survey.unknown_zone, survey.lagging) = (unknown_zone, lagging);
             }
             self.look_for_key_files().await;
+            self.note_regained_redundancy().await;
             for kind in count_in_a_row(&mut unneeded, self.unneeded_dismissals(), UNNEEDED_SURVEYS)
             {
                 self.end_dismissal(kind).await;
             }
         }
+    }
+
+    /// The totals by reason. A key is in use only because its job was accepted.
+    fn refused_puts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let others = self.server.local().refusals.puts().filter(|(it, _)| *it != "key in use");
+        self.server.admission().refused().into_iter().chain(others)
     }
 
     /// Each has its count of deletes, so a tube that makes progress differs from one survey to the next.

@@ -36,6 +36,7 @@ impl TrunkState {
                     ClientTooOld::check(Some(self.version.insert(version)))?;
                 }
                 (Note::Unreached(members), _) => self.contact.set_unreached(members),
+                (Note::Certificate { has_expired }, _) => self.contact.set_expired(has_expired),
                 (Note::Refused { reason, commands, puts }, _) => {
                     self.server.local().refusals.count_reported(&reason, commands, puts);
                 }

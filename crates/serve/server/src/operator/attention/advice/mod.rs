@@ -1,5 +1,7 @@
 //! Lets the cluster check its own setup. This gathers the facts from local state, and `rules` turns them into advice.
+//! `dismissible` has the problems that an operator can declare as intended.
 
+mod dismissible;
 mod rules;
 
 use std::collections::BTreeMap;
@@ -10,9 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use self::rules::{
-    Advice, Anonymous, Backup, BackupSeries, EndingFleet, Facts, advise, backup_advice,
-};
+use self::rules::{Advice, Anonymous, Backup, BackupSeries, EndingFleet, Facts, advise};
 use crate::access::{Right, hash};
 use crate::operator::access::credentials::FLEET_ENTRIES_MAX;
 use crate::operator::jobs::backlog::failed_jobs;
@@ -20,7 +20,7 @@ use crate::operator::notes::{BACKED_UP, BACKUPS_BEGAN, ROTATED};
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{
     AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING,
-    Problem, ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
+    ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
@@ -69,16 +69,6 @@ impl Operator {
         self.notes.get(&advice.shown.kind) != Some(digest(advice))
     }
 
-    /// An operator who has ended the daily backups on purpose says so by dismissing the advice.
-    pub(super) fn stopped_backup_problem(&self) -> Option<Problem> {
-        self.backup_series().filter(|it| it.has_stopped(self.wall_seconds()))?;
-        backup_advice(&self.backup()).filter(|it| self.is_shown(it))?;
-        let text = "the daily backups have stopped: the last one is over 25 hours old";
-        let fix = "run your usual `backup` command now, and repair its schedule. If you no longer want daily backups, \
-                   run `beanpole cluster dismiss backup`";
-        Some(ProblemKind::BackupStopped.found(text.to_owned(), fix))
-    }
-
     fn backup_series(&self) -> Option<BackupSeries> {
         let first = self.notes.get(BACKUPS_BEGAN)?.parse().ok()?;
         Some(BackupSeries { first, last: self.notes.all().get(BACKED_UP)?.0 / 1000 })
@@ -120,6 +110,9 @@ impl Operator {
     }
 
     async fn dismiss(&self, kind: &str, is_undone: bool) -> Reply {
+        if kind == ProblemKind::QueueReplaced.name() {
+            return self.dismiss_replaced_queue(is_undone).await;
+        }
         if !AdviceKind::NAMES.contains(&kind) {
             return Reply::refused(format!(
                 "invalid kind of advice: expected {}",
@@ -150,7 +143,7 @@ impl Operator {
     pub(in crate::operator) fn unneeded_dismissals(&self) -> Vec<&'static str> {
         let mut kinds = AdviceKind::NAMES.to_vec();
         kinds.retain(|kind| RECURRING.iter().all(|it| it.name() != *kind));
-        kinds.retain(|kind| self.notes.get(kind).is_some_and(|it| !it.is_empty()));
+        kinds.retain(|kind| self.notes.has(kind));
         if kinds.is_empty() {
             return kinds;
         }

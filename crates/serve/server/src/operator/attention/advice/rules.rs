@@ -132,16 +132,15 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
 }
 
 fn redundancy(facts: &Facts) -> Option<Advice> {
-    let voters = facts.voters.filter(|it| (1..3).contains(it))?;
+    redundancy_advice(facts.voters?, facts.setup)
+}
+
+pub(super) fn redundancy_advice(voters: usize, setup: Setup) -> Option<Advice> {
     let text = format!(
         "no failure is tolerated, because that needs three voting members, and the cluster has {voters}"
     );
-    advice(
-        AdviceKind::NoRedundancy,
-        voters,
-        &text,
-        &format!("add members: {}", facts.setup.how_to_add()),
-    )
+    advice(AdviceKind::NoRedundancy, voters, &text, &format!("add members: {}", setup.how_to_add()))
+        .filter(|_| (1..Setup::REDUNDANT_VOTERS_MIN).contains(&voters))
 }
 
 fn formation(facts: &Facts) -> Option<Advice> {
@@ -265,9 +264,13 @@ fn failed_jobs(facts: &Facts) -> Option<Advice> {
 }
 
 fn no_workers(facts: &Facts) -> Option<Advice> {
+    no_workers_advice().filter(|_| facts.has_neglected_tube)
+}
+
+pub(super) fn no_workers_advice() -> Option<Advice> {
     let text = "jobs are waiting in a tube from which no worker takes any";
     let fix = "find it with `beanpole top`. Then start its workers, restart those that hang, or correct its name in the producers";
-    advice(AdviceKind::NoWorkers, "", text, fix).filter(|_| facts.has_neglected_tube)
+    advice(AdviceKind::NoWorkers, "", text, fix)
 }
 
 fn overdue(facts: &Facts) -> Option<Advice> {
