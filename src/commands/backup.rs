@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
-use super::connection::{HEADING, LocalArguments, RemoteArguments};
+use super::connection::{HEADING, LocalArguments, Purpose, RemoteArguments};
 use super::exit::{Step, failed, keep_files_private, report, say, usage};
 use beanpole_config::path_parser;
 use beanpole_tools::backup;
@@ -100,12 +100,7 @@ impl Arguments {
             ));
         }
         let local = LocalArguments { config: self.config, data_dir: self.data_dir };
-        let target = self.remote.target(&local)?;
-        if target.is_unnamed_trial(&local) {
-            return Err(usage(
-                "no backup was made, because old jobs would pass for the newest: stop the trial and delete its data directory, or pass --profile or --data-dir",
-            ));
-        }
+        let target = self.remote.target(&local, Purpose::Vouch)?;
         if is_archive {
             make_private(&out);
         }

@@ -1,19 +1,20 @@
 //! The options by which every command finds a cluster: a local member, or a remote one with TLS and a token.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 
 use super::answer::CommandError;
+use super::default_target::{Candidate, Host};
 use super::exit::{self, Step, failed, request_failed};
 use beanpole_admin::plain::ClientPorts;
 use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
 use beanpole_client::Credentials;
 use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
-use beanpole_protocol::admin::SOCKET_NAME;
-use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, Service, SetupError, state_dir};
+use beanpole_setup::{MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::task;
 use beanpole_system::text::decode;
@@ -113,6 +114,17 @@ pub(super) enum Target {
     Remote { addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials },
 }
 
+/// What a command does with its target, which decides how much it may guess.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It shows something, so it may take the likeliest target.
+    Look,
+    /// Somebody will rely on its result, as with a check or a backup, so the target must be certain.
+    Vouch,
+    /// The target must be certain, and is printed unless a flag names it.
+    Change,
+}
+
 impl LocalArguments {
     /// Whether the flags name a member.
     pub(super) fn names_member(&self) -> bool {
@@ -121,16 +133,21 @@ impl LocalArguments {
 }
 
 impl ConnectionArguments {
-    /// The cluster that the options, the variables or the defaults name. It is a usage error if there is none.
+    /// [`Self::target_for`] a change.
     pub(super) fn target(&self) -> Step<Target> {
-        self.remote.target(&self.local)
+        self.target_for(Purpose::Change)
+    }
+
+    /// The cluster that the options, the variables or the defaults name. It is a usage error if there is none.
+    pub(super) fn target_for(&self, purpose: Purpose) -> Step<Target> {
+        self.remote.target(&self.local, purpose)
     }
 }
 
 impl RemoteArguments {
     /// Like [`Self::required_target`], for a command that has no other use for these flags.
-    pub(super) fn target(&self, local: &LocalArguments) -> Step<Target> {
-        let target = self.required_target(local)?;
+    pub(super) fn target(&self, local: &LocalArguments, purpose: Purpose) -> Step<Target> {
+        let target = self.required_target(local, purpose)?;
         if matches!(target, Target::Local { .. }) {
             self.warn_if_given("the member on this host is used; pass --server to use another");
         } else if self.profile.is_some() || or_variable(&self.token_file, "TOKEN_FILE").is_none() {
@@ -140,37 +157,55 @@ impl RemoteArguments {
     }
 
     /// Like [`Self::find_target`], but it is a usage error if there is none.
-    fn required_target(&self, local: &LocalArguments) -> Step<Target> {
+    fn required_target(&self, local: &LocalArguments, purpose: Purpose) -> Step<Target> {
+        self.check_guess(local, purpose)?;
         let found = self.find_target(local).map_err(exit::usage)?;
         let target = found.ok_or_else(|| exit::usage(CommandError::NoDirectory))?;
-        if target.is_unnamed_trial(local) {
-            exit::say_now(
-                "warning: a trial restore runs on this host, and is used instead of your cluster",
-            );
-        }
-        if let Some(dir) = self.bypassed_member(local) {
-            exit::say_now(&format!(
-                "warning: the member in {} is not running, so the cluster of your login is used",
-                dir.display()
-            ));
+        if purpose == Purpose::Change && !local.names_member() && !self.names_remote() {
+            exit::say_now(&format!("target: {target}"));
         }
         Ok(target)
     }
 
-    /// The data directory of a stopped member on this host, if the default profile takes its place.
+    /// If the target is a guess, refuses a command that needs more than that, and tells the user of any other.
+    pub(super) fn check_guess(&self, local: &LocalArguments, purpose: Purpose) -> Step {
+        let Some(host) = self.host_unless_named(local) else { return Ok(()) };
+        let candidates = Vec::from_iter(host.candidates().iter().map(Candidate::to_string));
+        match (candidates.as_slice(), host.bypassed_member()) {
+            ([_, _, ..], _) if purpose != Purpose::Look => {
+                let names = candidates.join(", or ");
+                return Err(exit::usage(format!(
+                    "this command could be for {names}. Pass -b DIR for a server on this host, or --profile \
+                     {DEFAULT_PROFILE} for a login"
+                )));
+            }
+            ([first, ..], Some(dir)) => exit::say_now(&format!(
+                "warning: the member in {} is not running, so {first} is used",
+                dir.display()
+            )),
+            ([first, second, ..], None) => {
+                exit::say_now(&format!("warning: {first} is used, not {second}"));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The data directory of a stopped member on this host, if another default takes its place.
     pub(super) fn bypassed_member(&self, local: &LocalArguments) -> Option<PathBuf> {
+        self.host_unless_named(local)?.bypassed_member()
+    }
+
+    fn host_unless_named(&self, local: &LocalArguments) -> Option<Host> {
         let has_variable =
             ["SERVER", "PROFILE", "DATA_DIR"].into_iter().any(|it| variable(it).is_some());
         let is_named = local.names_member() || self.names_remote() || has_variable;
-        if is_named || default_member().is_some() {
-            return None;
-        }
-        default_dirs().into_iter().find(|dir| Layout::has_credentials(dir))
+        (!is_named).then(|| Host::read(default_profile()))
     }
 
     /// The client ports of [`Self::target`], and the way to send it an operator's requests.
     pub(super) fn cluster_ports(&self, local: &LocalArguments) -> Step<(ClientPorts, AtMember)> {
-        let target = self.required_target(local)?;
+        let target = self.required_target(local, Purpose::Change)?;
         target.client_ports().map(|ports| (ports, target.member())).map_err(|error| match error {
             RequestError::Refused(why) => failed(format!(
                 "cannot find the cluster's client address: {why}. Pass the address instead"
@@ -179,8 +214,7 @@ impl RemoteArguments {
         })
     }
 
-    /// Finds the target from the flags, then the variables, then a member with the default
-    /// configuration, then the default profile. `None` if there is none of them.
+    /// Finds the target from the flags, then the variables, then the defaults. `None` if there is none of them.
     pub(super) fn find_target(
         &self,
         local: &LocalArguments,
@@ -195,10 +229,11 @@ impl RemoteArguments {
         }
         let LocalArguments { config, data_dir } = local.clone();
         let named = data_dir_of_server(data_dir, std::env::var_os("BEANPOLE_DATA_DIR"), config)?;
-        match named.or_else(|| default_member().filter(|_| !is_local)) {
-            Some(data_dir) => Ok(Some(Target::Local { data_dir })),
-            None if !is_local && has_default_profile() => self.remote().map(Some),
-            None => Ok(None),
+        let guess = || self.host_unless_named(local)?.first();
+        match named.map(Candidate::Local).or_else(guess) {
+            Some(Candidate::Local(data_dir)) => Ok(Some(Target::Local { data_dir })),
+            Some(Candidate::Login) => self.remote().map(Some),
+            Some(Candidate::Unlocated) | None => Ok(None),
         }
     }
 
@@ -317,15 +352,6 @@ impl RemoteArguments {
 }
 
 impl Target {
-    /// Whether this is a trial restore that no option has named, on a host that also has a real cluster.
-    pub(super) fn is_unnamed_trial(&self, local: &LocalArguments) -> bool {
-        let is_trial = matches!(self, Self::Local { data_dir } if Layout::is_trial(data_dir));
-        let is_named = local.names_member() || variable("DATA_DIR").is_some();
-        let has_cluster =
-            || has_default_profile() || Layout::has_credentials(&Service::MEMBER.dir());
-        is_trial && !is_named && has_cluster()
-    }
-
     /// The transport for an operator's requests.
     pub(super) fn member(&self) -> AtMember {
         let route =
@@ -353,6 +379,15 @@ impl Target {
     }
 }
 
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Local { data_dir } => Candidate::Local(data_dir.clone()).fmt(f),
+            Self::Remote { addresses, .. } => write!(f, "the cluster at {}", addresses.join(", ")),
+        }
+    }
+}
+
 /// The HOST:PORT of an address that is written as `tls:HOST:PORT`.
 pub(super) fn tls_address(address: &str) -> Option<&str> {
     // `tls:11300` is a host of that name.
@@ -375,28 +410,13 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
     }
 }
 
-/// The data directories that a member with the default paths may have.
-fn default_dirs() -> Vec<PathBuf> {
-    let configured = |config| data_dir_of_server(None, None, Some(config)).ok().flatten();
-    // The configuration file may have become invalid, and a declared member has none.
-    let usual = [Some(Service::MEMBER.dir()), state_dir("member")].into_iter().flatten();
-    let usual = usual.filter(|dir| Layout::has_credentials(dir));
-    let defaults = Layout::default_configs().filter_map(configured).chain(usual);
-    Layout::declared_dir().into_iter().chain(defaults).collect()
-}
-
-/// The data directory of a member with the default paths. One that is stopped yields to the default profile.
-fn default_member() -> Option<PathBuf> {
-    let dirs = default_dirs();
-    // Its socket is there, or this user may not look.
-    let is_running =
-        |dir: &&PathBuf| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile());
-    let is_set_up = |dir: &&PathBuf| Layout::has_credentials(dir) && !has_default_profile();
-    dirs.iter().find(is_running).or_else(|| dirs.iter().find(is_set_up)).cloned()
+/// The directory of the default profile, if that exists.
+fn default_profile() -> Option<PathBuf> {
+    profile_dir(DEFAULT_PROFILE.as_ref()).ok().filter(|dir| Profile::exists(dir))
 }
 
 fn has_default_profile() -> bool {
-    profile_dir(DEFAULT_PROFILE.as_ref()).is_ok_and(|dir| Profile::exists(&dir))
+    default_profile().is_some()
 }
 
 /// The named or default profile, after a refresh that also tries the member addresses `also_at`. However a command

@@ -243,7 +243,9 @@ impl Arguments {
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
         let peers = Arc::clone(&declared.peers);
         let restart = Reexec::new(std::env::args_os().skip(1).collect(), "--check-restart");
-        let Err(error) = server::run(loaded.config, Some(declared), restart).await else {
+        let inherited = crate::activation::inherited_socket().map_err(failed)?;
+        let Err(error) = server::run(loaded.config, inherited, Some(declared), restart).await
+        else {
             return Ok(());
         };
         let RunError::Server(ended) = &error else { return Err(server_failed(&error)) };

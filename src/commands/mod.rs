@@ -16,6 +16,7 @@ mod conflicts;
 mod connection;
 mod console;
 mod declared;
+mod default_target;
 mod demo;
 mod error;
 mod exit;

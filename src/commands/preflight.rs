@@ -9,8 +9,8 @@ use nix::unistd::User;
 use super::exit::say;
 use beanpole_config::Config;
 use beanpole_server::Address;
+use beanpole_setup::check_new_dir;
 use beanpole_system::disk::RealDisk;
-use beanpole_system::named_path;
 use beanpole_wal::identity;
 
 /// Changes nothing, and binds no port, because the server may be running.
@@ -26,7 +26,7 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
             if config.server.must_exist {
                 found.push(format!("must_exist is set, but {} has no data", dir.display()));
             }
-            found.extend(named_path::check(dir).err().map(|error| error.to_string()));
+            found.extend(check_new_dir(dir).err().map(|error| error.to_string()));
         }
     }
     let listeners = listeners(config, member_listen);

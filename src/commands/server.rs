@@ -9,20 +9,23 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use nix::unistd::User;
+use nix::unistd::{User, geteuid};
 
 use beanpole_protocol::DurationError;
 
+use super::default_target::mark_server;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
 use super::{demo, help};
-use crate::logging;
 use crate::server::{self, Reexec, RunError};
-use beanpole_config::{Config, Loaded, NumberError, PathError, Settings, path_parser};
+use crate::{activation, logging};
+use beanpole_config::{
+    Config, Loaded, NumberError, PathError, Settings, default_data_dir, path_parser,
+};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_raft::StartError;
-use beanpole_server::ServerError;
-use beanpole_setup::{HostLock, Layout, Service};
+use beanpole_server::{Address, BindError, ServerError};
+use beanpole_setup::{HostLock, Layout, Service, create_dir};
 use beanpole_system::chain::Chain;
 use beanpole_system::{open_files, stderr, task};
 
@@ -150,12 +153,6 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         Err(error) => return Err(usage(error)),
     };
     loaded.warnings.extend(arguments.warning().map(str::to_owned));
-    if has_lost_its_settings(arguments, &loaded.config) {
-        return Err(usage(
-            "the configuration file is empty, so this server would ignore the queue in /var/lib/beanpole, and keep new jobs \
-             only in memory: put its settings back, or at least `data_dir` and `listen`",
-        ));
-    }
     if arguments.check_config {
         return check_config(&loaded);
     }
@@ -177,6 +174,12 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
+    let inherited = activation::inherited_socket()
+        .map_err(|error| server_failed(&BindError::Inherited(error).into()))?;
+    let address = inherited.as_ref().and_then(activation::address_of);
+    let address = address.unwrap_or_else(|| loaded.config.server.listen.clone());
+    use_defaults(&mut loaded, &address)?;
+    let _mark = mark_server(&address);
     let restart = Reexec::new(flags, "--check-config");
     if arguments.config.as_ref().is_some_and(|path| !path.is_file()) {
         restart.forbid("its configuration came from a pipe");
@@ -184,15 +187,31 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     open_files::raise_limit();
     let runtime = task::runtime().map_err(ServerError::cannot("start the runtime"));
     let runtime = runtime.map_err(|error| server_failed(&error.into()))?;
-    task::block_on(&runtime, server::run(loaded.config, None, restart))
+    task::block_on(&runtime, server::run(loaded.config, inherited, None, restart))
         .map_err(|error| server_failed(&error))
 }
 
-/// Whether the unit's configuration file has been emptied, as by a power failure just after an edit.
-fn has_lost_its_settings(arguments: &Arguments, config: &Config) -> bool {
-    let packaged = arguments.config.as_ref().filter(|_| has_packaged_config(arguments));
-    let is_empty = packaged.is_some_and(|path| path.metadata().is_ok_and(|it| it.len() == 0));
-    is_empty && config.server.data_dir.is_none() && Service::MEMBER.dir().join("identity").exists()
+/// Creates the default data directory, and tells a new user what the defaults mean.
+fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
+    let Config { server, user, .. } = &mut loaded.config;
+    if loaded.has_default_dir {
+        let is_other =
+            |name: &&String| matches!(User::from_name(name), Ok(Some(it)) if it.uid != geteuid());
+        if let Some(name) = user.as_ref().filter(is_other) {
+            return Err(usage(format!(
+                "the user {name} cannot store jobs in your home directory: pass -b DIR, or --in-memory"
+            )));
+        }
+        let dir = default_data_dir(address).map_err(usage)?;
+        create_dir(&dir)
+            .map_err(|error| end(EXIT_DATA_DIR, format!("{error}. Pass -b DIR, or --in-memory")))?;
+        tracing::info!(target: "beanpole", "the jobs are stored in {}", dir.display());
+        server.data_dir = Some(dir);
+    }
+    if loaded.has_default_host && *address == server.listen {
+        tracing::info!(target: "beanpole", "only this host can connect to the plain port: -l 0.0.0.0 admits all other hosts");
+    }
+    Ok(())
 }
 
 fn has_packaged_config(arguments: &Arguments) -> bool {

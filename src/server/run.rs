@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use nix::unistd::{Gid, Uid, User};
+use socket2::Socket;
 
 use super::process::{Declared, RunError, ServerSignals};
 use super::restart::Reexec;
@@ -31,6 +32,7 @@ const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 /// [`RunError`]. None of them loses an acknowledged job.
 pub(crate) async fn run(
     config: Config,
+    inherited: Option<Socket>,
     declared: Option<Declared>,
     restart: Arc<Reexec>,
 ) -> Result<(), RunError> {
@@ -45,7 +47,6 @@ pub(crate) async fn run(
     let settings =
         Settings { peers, restart: Some(Arc::clone(&restart) as _), ..settings(&config) };
     let mut builder = ServerBuilder::from(settings).machine(machine);
-    let inherited = crate::activation::inherited_socket().map_err(BindError::Inherited)?;
     let own_address = inherited.is_none().then_some(&config.server.listen);
     if let Some(socket) = inherited {
         builder = builder.inherited_socket(restart.keep(socket).map_err(BindError::Inherited)?);

@@ -52,7 +52,8 @@ fn a_job_id_in_the_place_of_a_tube_leads_to_the_flag() {
     expect_words(&host, "tube clear 1 -y", "pass --id 1");
     assert_eq!(host.output("tube clear --id 1 -y"), "jobs deleted: 1\n");
     let ended = host.run("tube clear 7 -y");
-    assert_eq!((&*ended.stdout, &*ended.stderr), ("jobs deleted: 1\n", ""));
+    let target = format!("target: the server in {}\n", host.data().display());
+    assert_eq!((&*ended.stdout, ended.stderr), ("jobs deleted: 1\n", target));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod cluster_tests;
 mod config_tests;
+mod default_tests;
 mod flag_tests;
 mod hint_tests;
 mod host_tests;

@@ -69,8 +69,9 @@ const SETTINGS: [Setting; 43] = [
     ("cluster.close_without_majority", "false", &[]),
 ];
 
-/// These settings exclude each other, and cannot be used in a cluster.
-const OF_SYNCING: [Setting; 2] = [
+/// These settings exclude others, and cannot be used in a cluster.
+const WEAKER: [Setting; 3] = [
+    ("in_memory", "true", &["--in-memory", "-b SCRATCH/data --in-memory"]),
     ("sync_every", "50", &["-f 50", "-f50", "--sync-every 50", "-F -f 50"]),
     ("never_sync", "true", &["-F", "--never-sync", "-f 50 -F"]),
 ];
@@ -148,7 +149,7 @@ fn variable(key: &str) -> String {
 #[test]
 fn every_flag_is_taken_and_takes_effect() {
     let scratch = Scratch::new();
-    for setting in SETTINGS.into_iter().chain(OF_SYNCING) {
+    for setting in SETTINGS.into_iter().chain(WEAKER) {
         for flags in setting.2 {
             scratch.expect(flags, &[], &[(setting, "flag".to_owned())]);
         }
@@ -173,7 +174,7 @@ fn every_variable_is_taken_and_takes_effect() {
         scratch.expect("-c", &variables.collect::<Vec<_>>(), &expected.collect::<Vec<_>>());
     };
     said(&SETTINGS);
-    OF_SYNCING.iter().for_each(|setting| said(&[*setting]));
+    WEAKER.iter().for_each(|setting| said(&[*setting]));
     for (word, value) in SWITCHES {
         let setting = ("must_exist", value, &[][..]);
         let variables = [(variable("must_exist"), word.to_owned())];
@@ -219,5 +220,5 @@ fn every_key_is_taken_and_takes_effect() {
         scratch.expect("--config SCRATCH/config.toml", &[], &expected.collect::<Vec<_>>());
     };
     said(&SETTINGS);
-    OF_SYNCING.iter().for_each(|setting| said(&[*setting]));
+    WEAKER.iter().for_each(|setting| said(&[*setting]));
 }

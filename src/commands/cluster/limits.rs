@@ -31,9 +31,13 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+    pub(super) fn request(&self) -> LimitsRequest {
         let Self { tubes, watches, held, sessions } = *self;
-        let request = LimitsRequest { tubes, watches, held, sessions };
+        LimitsRequest { tubes, watches, held, sessions }
+    }
+
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let request = self.request();
         let is_stale = request.is_empty() && Client(exchange.member).may_be_stale().await;
         let is_done = exchange.ask_and_show(Request::Limits(request)).await?;
         if is_stale {

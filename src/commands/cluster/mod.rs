@@ -23,7 +23,7 @@ use clap::{Args, Subcommand};
 
 use self::exchange::Exchange;
 use super::answer::{CommandError, answered};
-use super::connection::{ConnectionArguments, block_on};
+use super::connection::{ConnectionArguments, Purpose, block_on};
 use super::exit::Step;
 use beanpole_admin::AtMember;
 use beanpole_planted::Bug;
@@ -92,7 +92,7 @@ impl Arguments {
             Command::Invite(it) => it.run(&connection),
             Command::Rotate(it) => it.run(&connection),
             _ => answered(command.send(
-                &connection.target()?.member(),
+                &connection.target_for(command.purpose())?.member(),
                 connection.json,
                 &mut stdout(),
             )),
@@ -101,6 +101,16 @@ impl Arguments {
 }
 
 impl Command {
+    fn purpose(&self) -> Purpose {
+        match self {
+            Self::Status(it) if it.is_check() => Purpose::Vouch,
+            Self::Check(_) => Purpose::Vouch,
+            Self::Limits(it) if it.request().is_empty() => Purpose::Look,
+            Self::Status(_) | Self::Clients | Self::Memory | Self::History => Purpose::Look,
+            _ => Purpose::Change,
+        }
+    }
+
     /// Sends the command to a member, and writes the answers to `out`. Returns whether it was carried out; for
     /// `check`, whether the member can be stopped.
     ///

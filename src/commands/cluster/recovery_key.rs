@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::connection::{ConnectionArguments, Purpose, block_on};
 use crate::commands::exit::{Step, print, setup_failed};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 use beanpole_setup::SetupError;
 
 pub(super) fn run(connection: &ConnectionArguments) -> Step {
-    let member = connection.target()?.member();
+    let member = connection.target_for(Purpose::Vouch)?.member();
     let key = match block_on(member.ask(&Request::Access(AccessRequest::RecoveryKey))) {
         Ok(Reply::Access(AccessReply::RecoveryKey { key })) => key.0,
         Ok(reply) => return Err(setup_failed(SetupError::of_reply(reply))),

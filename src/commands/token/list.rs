@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use crate::commands::answer::{CommandError, answered, print, show};
-use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::connection::{ConnectionArguments, Purpose, block_on};
 use crate::commands::exit::{Step, say_now};
 use beanpole_admin::clients::{caveats, last_contact};
 use beanpole_admin::table::{aligned, shown, span};
@@ -21,7 +21,7 @@ pub(super) struct Arguments {}
 
 impl Arguments {
     pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
-        let member = connection.target()?.member();
+        let member = connection.target_for(Purpose::Look)?.member();
         answered(block_on(list(&member, connection.json, &mut stdout())))
     }
 }

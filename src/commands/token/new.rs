@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::file;
 use crate::commands::answer::{CommandError, answered, print};
-use crate::commands::connection::{ConnectionArguments, Target, block_on};
+use crate::commands::connection::{ConnectionArguments, Purpose, Target, block_on};
 use crate::commands::exit::{Step, failed, say, usage};
 use crate::commands::values::{read_name, read_right};
 use beanpole_admin::AtMember;
@@ -64,10 +64,16 @@ impl Arguments {
             return Ok(None);
         }
         let ConnectionArguments { local, remote, .. } = connection;
-        Ok(remote.find_target(local).map_err(usage)?.filter(|target| match target {
-            Target::Local { data_dir } => local.names_member() || Layout::has_credentials(data_dir),
-            Target::Remote { .. } => true,
-        }))
+        let has_tokens = match remote.find_target(local).map_err(usage)? {
+            Some(Target::Local { data_dir }) => {
+                local.names_member() || Layout::has_credentials(&data_dir)
+            }
+            remote => remote.is_some(),
+        };
+        match has_tokens {
+            true => connection.target().map(Some),
+            false => remote.check_guess(local, Purpose::Change).map(|()| None),
+        }
     }
 
     /// Prints `NAME TOKEN` once the cluster has its hash. The error is the cluster's refusal, which must not go to

@@ -26,7 +26,7 @@ use clap::{Args, Subcommand};
 use self::answer::Answer;
 use self::member::Member;
 use super::answer::{CommandError, answered};
-use super::connection::{ConnectionArguments, block_on};
+use super::connection::{ConnectionArguments, Purpose, block_on};
 use super::exit::Step;
 use beanpole_admin::attention::STALE;
 use beanpole_admin::{AtMember, RequestError};
@@ -80,7 +80,8 @@ enum Command {
 
 impl Arguments {
     pub(super) fn run(self) -> Step {
-        let member = self.connection.target()?.member();
+        let purpose = if self.command.is_local_read() { Purpose::Look } else { Purpose::Change };
+        let member = self.connection.target_for(purpose)?.member();
         answered(self.command.send(member, self.connection.json, &mut stdout()))
     }
 }

@@ -102,9 +102,12 @@ pub enum ConfigError {
     /// `-p` is not a port.
     #[error("{0} is not a port: use a number from 0 to 65535")]
     Port(String),
-    /// One source has both settings about syncing.
-    #[error("never_sync and sync_every are mutually exclusive")]
-    SyncSaidTwice,
+    /// One source has both of these alternatives.
+    #[error("{} and {} are mutually exclusive", .0[0], .0[1])]
+    Exclusive([&'static str; 2]),
+    /// There is no place for the default data directory.
+    #[error("there is no home directory to store the jobs in: pass -b DIR, or --in-memory")]
+    NoHome,
     /// `-f` or `-F` together with `[cluster]`.
     #[error(
         "sync_every (-f) and never_sync (-F) cannot be used in a cluster, where every write is \

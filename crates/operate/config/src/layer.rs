@@ -1,5 +1,5 @@
 //! The values from one source, and how sources are merged. Flags override variables of the environment, these
-//! override the configuration file, and that overrides the defaults.
+//! override the configuration file, and that overrides the defaults, which an image or a unit can change.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -18,8 +18,11 @@ use beanpole_planted as planted;
 /// The names of variables begin with this.
 const PREFIX: &str = "BEANPOLE_";
 
-/// Both settings say when the log is synced. So a source with one of them overrides both.
-const OF_SYNCING: [&str; 2] = ["sync_every", "never_sync"];
+/// A variable that begins with this changes only a default.
+const DEFAULT_PREFIX: &str = "BEANPOLE_DEFAULT_";
+
+/// Pairs of a switch and a setting that answer the same question. So a source with one of them overrides both.
+const ALTERNATIVES: [[&str; 2]; 2] = [["never_sync", "sync_every"], ["in_memory", "data_dir"]];
 
 /// Values by their keys, each with its source.
 #[derive(Clone, Debug, Default)]
@@ -57,11 +60,26 @@ impl Layer {
     pub(super) fn of_variables(
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<(Self, Vec<String>), ConfigError> {
+        Self::of_prefix(PREFIX, variables.filter(|(name, _)| !is_default_variable(name)))
+    }
+
+    /// Like [`Self::of_variables`], for those that change defaults.
+    pub(super) fn of_default_variables(
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        Self::of_prefix(DEFAULT_PREFIX, variables)
+    }
+
+    fn of_prefix(
+        prefix: &str,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
         let (mut layer, mut unknown) = (Self::default(), Vec::new());
         for (name, text) in variables {
-            let is_ours = |name: &&str| name.to_ascii_uppercase().starts_with(PREFIX);
+            let is_ours = |name: &&str| name.to_ascii_uppercase().starts_with(prefix);
             let Some(name) = name.to_str().filter(is_ours) else { continue };
-            let is_named = |key: &Key| key.names().into_iter().any(|it| variable(it) == name);
+            let plain = name.replacen(prefix, PREFIX, 1);
+            let is_named = |key: &Key| key.names().into_iter().any(|it| variable(it) == plain);
             let Some(key) = keys().find(is_named) else {
                 if !(planted::IS_POSSIBLE && name == planted::VARIABLE) {
                     unknown.push(name.to_owned());
@@ -131,8 +149,10 @@ impl Layer {
 
     /// These values, and those of `lower` for all other keys.
     pub(super) fn over(self, mut lower: Self) -> Self {
-        if OF_SYNCING.iter().any(|key| self.values.contains_key(key)) {
-            lower.values.retain(|key, _| !OF_SYNCING.contains(key));
+        for pair @ [switch, other] in ALTERNATIVES {
+            if self.is_on(switch) || self.values.contains_key(other) {
+                lower.values.retain(|key, _| !pair.contains(key));
+            }
         }
         lower.values.extend(self.values);
         Self { is_cluster: self.is_cluster || lower.is_cluster, ..lower }
@@ -156,14 +176,22 @@ impl Layer {
         Settings::deserialize(table).expect("each value has the kind of its key")
     }
 
-    /// Refuses a source that has both settings about syncing.
-    pub(super) fn check_syncing(&self, place: &dyn fmt::Display) -> Result<(), ConfigError> {
-        let said = |key: &str| self.values.get(key).map(|(value, _)| value);
-        if said("never_sync") == Some(&Value::Boolean(true)) && said("sync_every").is_some() {
-            let error = Box::new(ConfigError::SyncSaidTwice);
-            return Err(ConfigError::Located { place: place.to_string(), error });
-        }
-        Ok(())
+    /// Refuses a source that has both of two alternatives.
+    pub(super) fn check_alternatives(&self, place: &dyn fmt::Display) -> Result<(), ConfigError> {
+        let has_both =
+            |[switch, other]: &[&str; 2]| self.is_on(switch) && self.get(other).is_some();
+        let Some(pair) = ALTERNATIVES.into_iter().find(has_both) else { return Ok(()) };
+        let error = Box::new(ConfigError::Exclusive(pair));
+        Err(ConfigError::Located { place: place.to_string(), error })
+    }
+
+    fn is_on(&self, switch: &str) -> bool {
+        self.get(switch) == Some(&Value::Boolean(true))
+    }
+
+    /// Whether the key has the program's own default.
+    pub(super) fn is_default(&self, key: &str) -> bool {
+        matches!(self.values.get(key), Some((_, Source::Default)))
     }
 
     /// Adds the source of the refused value to an error, unless the value is a default or from a flag: the user
@@ -222,6 +250,10 @@ impl fmt::Display for Source {
 /// The variable of a key.
 pub(super) fn variable(key: &str) -> String {
     format!("{PREFIX}{}", key.replace('.', "_").to_uppercase())
+}
+
+fn is_default_variable(name: &OsStr) -> bool {
+    name.to_ascii_uppercase().as_encoded_bytes().starts_with(DEFAULT_PREFIX.as_bytes())
 }
 
 fn is_of_cluster(key: &str) -> bool {

@@ -5,11 +5,12 @@
 //! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
 //! and `word` read and write single values. `member_flags` has the flags for a new member's file, and
 //! `declaration` reads the file of `beanpole member`. `checked` refuses invalid settings, `new_member` does so before a
-//! member has its files, and `warnings` finds doubtful ones.
+//! member has its files, and `warnings` finds doubtful ones. `default_dir` is for a server that is given no directory.
 
 mod checked;
 mod cluster;
 mod declaration;
+mod default_dir;
 mod error;
 mod file;
 mod issuing;
@@ -37,10 +38,11 @@ pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
 pub use checked::Config;
 use checked::{address, check_port, metrics_address};
 pub use declaration::read_declaration;
+pub use default_dir::{default_data_dir, default_data_dirs};
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
 pub use keyring::MemberKeyring;
-use layer::Layer;
+use layer::{Layer, Source};
 pub use member_flags::MemberFlags;
 pub use new_member::{check_declared_member, check_new_member};
 pub use number::{NumberError, read_size};
@@ -62,6 +64,10 @@ pub struct Loaded {
     pub warnings: Vec<String>,
     /// The settings in force as a configuration file, with their sources.
     pub description: String,
+    /// Whether the data directory is that of [`default_data_dir`].
+    pub has_default_dir: bool,
+    /// Whether nothing has set `listen`.
+    pub has_default_host: bool,
 }
 
 impl Loaded {
@@ -77,22 +83,29 @@ impl Loaded {
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, ConfigError> {
         let of_file = file.map(file::read).transpose()?.unwrap_or_default();
-        let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
+        let variables = Vec::from_iter(variables);
+        let (of_variables, unknown) = Layer::of_variables(variables.iter().cloned())?;
+        let (preset, unknown_presets) = Layer::of_default_variables(variables.into_iter())?;
+        let unknown_variables = [unknown, unknown_presets].concat();
         if let Some(path) = file {
-            of_file.check_syncing(&path.display())?;
+            of_file.check_alternatives(&path.display())?;
         }
-        of_variables.check_syncing(&"the environment")?;
+        for layer in [&of_variables, &preset] {
+            layer.check_alternatives(&"the environment")?;
+        }
         let overridden = warnings::of_data_dir(flags, &of_variables, &of_file);
-        let said = Layer::of_flags(flags).over(of_variables).over(of_file);
+        let said = Layer::of_flags(flags).over(of_variables).over(of_file).over(preset);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
 
         let mut settings = in_force.settings();
-        if let Some(dir) = &flags.data_dir {
-            // The merged value is text, and replaces what is not UTF-8.
-            settings.data_dir = Some(dir.clone());
-        }
         check_port(flags, &settings)?;
+        let default_dir = default_dir_of(&settings)?;
+        if let Some(dir) = &default_dir {
+            in_force.set("data_dir", dir.to_string_lossy().as_ref().into(), Source::Default);
+        }
+        // The merged value is text, and replaces what is not UTF-8.
+        settings.data_dir = flags.data_dir.clone().or(default_dir).or(settings.data_dir);
         let machine = Machine::read();
         let mut config =
             Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
@@ -102,8 +115,29 @@ impl Loaded {
         warnings.extend(overridden);
         warnings.extend(warnings::of_ca_key(&settings, &config));
         in_force.correct("job_size_max", i64::from(config.server.job_size_max));
-        Ok(Self { config, warnings, description: in_force.describe() })
+        Ok(Self {
+            config,
+            warnings,
+            description: in_force.describe(),
+            has_default_dir: in_force.is_default("data_dir"),
+            has_default_host: in_force.is_default("listen"),
+        })
     }
+}
+
+/// The default data directory, if these settings need it. A member must be given its directory. A server on port 0 has
+/// no lasting address, so nobody could find its jobs again.
+fn default_dir_of(settings: &Settings) -> Result<Option<PathBuf>, ConfigError> {
+    let is_decided = settings.data_dir.is_some() || settings.in_memory;
+    if is_decided || settings.cluster.is_some() || settings.port == Some(0) {
+        return Ok(None);
+    }
+    default_data_dir(&address(settings)?).map(Some)
+}
+
+/// The settings of a configuration file, with the defaults.
+fn read_file_with_defaults(path: &Path) -> Result<Settings, ConfigError> {
+    Ok(file::read(path)?.over(Layer::defaults(false)).settings())
 }
 
 /// The names of all variables of the environment that are settings.
@@ -137,7 +171,8 @@ pub fn data_dir_of_server(
         });
     }
     let Some(file) = file else { return Ok(None) };
-    Ok(read_file(&file)?.data_dir)
+    let settings = read_file_with_defaults(&file)?;
+    Ok(default_dir_of(&settings)?.or(settings.data_dir))
 }
 
 /// The settings of a configuration file, without defaults.
@@ -151,10 +186,7 @@ pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
 
 /// The address for clients in a configuration file, as HOST:PORT or unix:PATH.
 pub fn client_address_in(file: &Path) -> Result<String, ConfigError> {
-    let mut settings = read_file(file)?;
-    settings.listen.get_or_insert_with(|| "127.0.0.1".to_owned());
-    settings.port.get_or_insert(PORT_DEFAULT);
-    Ok(match address(&settings)? {
+    Ok(match address(&read_file_with_defaults(file)?)? {
         Address::Unix(path) => format!("unix:{}", path.display()),
         Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
         Address::Tcp { host, port } => format!("{host}:{port}"),

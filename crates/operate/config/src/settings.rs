@@ -28,11 +28,15 @@ declare_settings! {
     #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
     #[serde(deny_unknown_fields)]
     pub struct Settings {
-        /// Store jobs in DIR, with fsync before each reply (default: in memory only)
+        /// Store jobs in DIR, with fsync before each reply (default: ~/.local/state/beanpole/servers/PORT)
         #[arg(short = 'b', long, value_name = "DIR", value_parser = path_parser())]
-        #[arg(help_heading = "Storage")]
+        #[arg(overrides_with = "in_memory", help_heading = "Storage")]
         #[serde(serialize_with = "lossy")]
         data_dir: Option<PathBuf> = Kind::Path;
+
+        /// Keep jobs only in memory: WEAKER, a restart loses all of them (default with -p 0)
+        #[arg(long, overrides_with = "data_dir", help_heading = "Storage")]
+        in_memory: bool = Kind::Switch, Typed("false");
 
         /// Refuse to start on an empty data directory
         #[arg(long, help_heading = "Storage")]
@@ -47,9 +51,9 @@ declare_settings! {
         #[arg(short = 'F', long, overrides_with = "sync_every", help_heading = "Storage")]
         never_sync: bool = Kind::Switch, Typed("false");
 
-        /// Listen on ADDR: a name, an IPv4 or IPv6 address, or unix:PATH (default 0.0.0.0)
+        /// Listen on ADDR: a name, an IPv4 or IPv6 address, or unix:PATH (default 127.0.0.1)
         #[arg(short, long, value_name = "ADDR", help_heading = "Network")]
-        listen: Option<String> = Kind::Text, Typed("0.0.0.0");
+        listen: Option<String> = Kind::Text, Typed("127.0.0.1");
 
         /// Listen on PORT; 0 lets the system choose (default 11300)
         #[arg(short = 'p', long = "port", value_name = "PORT", help_heading = "Network")]

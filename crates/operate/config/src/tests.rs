@@ -156,7 +156,7 @@ fn a_flag_goes_before_a_variable_before_the_file_before_the_default() {
     let loaded = file.load(" -z 1", &variables).expect("good settings");
     let Config { server: config, verbosity, .. } = loaded.config;
     assert_eq!(config.job_size_max, 1);
-    assert_eq!(config.listen, Address::Tcp { host: "0.0.0.0".into(), port: 2 });
+    assert_eq!(config.listen, Address::Tcp { host: "127.0.0.1".into(), port: 2 });
     assert_eq!((config.segment_size_reported, verbosity), (Some(3), 0));
 
     let line = |key: &str| {
@@ -169,6 +169,47 @@ fn a_flag_goes_before_a_variable_before_the_file_before_the_default() {
     assert_eq!(line("segment_size_max"), format!("segment_size_max = 3 # {path}"));
     assert_eq!(line("verbose"), "verbose = 0 # default");
     assert_eq!(line("# user"), "# user is not set");
+}
+
+#[test]
+fn jobs_are_only_in_memory_if_the_source_with_priority_asks_for_that() {
+    let default = |port| default_data_dir(&Address::Tcp { host: String::new(), port }).ok();
+    let named = |dir: &str| Some(PathBuf::from(dir));
+    let (unit, wrapper) = ("BEANPOLE_DEFAULT_DATA_DIR=/unit", "BEANPOLE_DEFAULT_IN_MEMORY=true");
+    for (file, variable, flags, expected) in [
+        ("", "", "", default(11300)),
+        ("port = 1", "", "", default(1)),
+        ("", "", " -p 0", None),
+        ("", "", " -p 0 -b /flag", named("/flag")),
+        ("in_memory = true", "", "", None),
+        ("in_memory = true", "BEANPOLE_IN_MEMORY=false", "", default(11300)),
+        ("in_memory = true", "BEANPOLE_DATA_DIR=/variable", "", named("/variable")),
+        ("data_dir = '/file'", "BEANPOLE_IN_MEMORY=false", "", named("/file")),
+        ("data_dir = '/file'", "", " --in-memory", None),
+        ("", "", " -b /flag --in-memory", None),
+        ("", "", " --in-memory -b /flag", named("/flag")),
+        ("", unit, "", named("/unit")),
+        ("data_dir = '/file'", unit, "", named("/file")),
+        ("in_memory = true", unit, "", None),
+        ("", wrapper, "", None),
+        ("data_dir = '/file'", wrapper, "", named("/file")),
+    ] {
+        let variables = Vec::from_iter(variable.split_once('='));
+        let loaded = Scratch::new(file).load(flags, &variables).expect("good settings");
+        assert_eq!(loaded.config.server.data_dir, expected, "{file} {variable} {flags}");
+        assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
+    }
+    let both = Scratch::new("in_memory = true\ndata_dir = '/file'").load("", &[]).unwrap_err();
+    assert!(both.to_string().ends_with("in_memory and data_dir are mutually exclusive"), "{both}");
+}
+
+#[test]
+fn the_default_address_of_an_image_yields_to_a_file() {
+    for (file, host) in [("", "0.0.0.0"), ("listen = '127.0.0.2'", "127.0.0.2")] {
+        let loaded = Scratch::new(file).load("", &[("BEANPOLE_DEFAULT_LISTEN", "0.0.0.0")]);
+        let listen = loaded.expect("good settings").config.server.listen;
+        assert_eq!(listen, Address::Tcp { host: host.into(), port: 11300 });
+    }
 }
 
 #[test]

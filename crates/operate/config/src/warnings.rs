@@ -45,7 +45,7 @@ pub(super) fn of_settings(
         ));
     }
     if config.server.data_dir.is_none() && config.server.sync != SyncPolicy::Always {
-        warnings.push("-f and -F have no effect without -b".to_owned());
+        warnings.push("-f and -F have no effect, because the jobs are only in memory".to_owned());
     }
     warnings
 }

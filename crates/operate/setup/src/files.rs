@@ -110,15 +110,27 @@ pub fn state_dir(name: &str) -> Option<PathBuf> {
 }
 
 /// Creates `dir` by the rule of [`named_path`], unless it has contents. Only a default directory gets its parents too.
-pub(crate) fn create_dir(dir: &Path) -> Result<(), SetupError> {
+///
+/// # Errors
+///
+/// The rule forbids it, or the disk fails.
+pub fn create_dir(dir: &Path) -> Result<(), SetupError> {
     if RealDisk.list(dir).is_ok_and(|names| !names.is_empty()) {
         return Ok(());
     }
-    let created = match state_dir("").is_some_and(|state| dir.starts_with(state)) {
-        true => named_path::require_mounted(dir).and_then(|()| RealDisk.create_dir(dir)),
-        false => named_path::create_dir(&RealDisk, dir),
-    };
-    created.map_err(cannot("create", dir))
+    check_new_dir(dir).and_then(|()| RealDisk.create_dir(dir)).map_err(cannot("create", dir))
+}
+
+/// Checks the rule of [`create_dir`], and changes nothing.
+///
+/// # Errors
+///
+/// As [`named_path::check`].
+pub fn check_new_dir(dir: &Path) -> io::Result<()> {
+    match state_dir("").is_some_and(|state| dir.starts_with(state)) {
+        true => named_path::require_mounted(dir),
+        false => named_path::check(dir),
+    }
 }
 
 pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {

@@ -239,6 +239,12 @@ impl Layout {
         configuration::base_port(&configuration::address(&self.config).ok()??)
     }
 
+    /// The member address of the member with this data directory. A declared member has its file in that directory.
+    pub fn address_of(data_dir: &Path) -> Option<String> {
+        let layout = Self::of_member(None, Some(data_dir.to_owned()), true).ok()?;
+        configuration::address(&layout.config).ok()?
+    }
+
     /// Whether the member has not finished a key rotation.
     pub fn is_rotating(&self) -> bool {
         self.credentials().path(ROTATION).exists()

@@ -34,7 +34,7 @@ pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
 pub use error::SetupError;
-pub use files::{replace_private, state_dir};
+pub use files::{check_new_dir, create_dir, replace_private, state_dir};
 #[cfg(any(test, feature = "model"))]
 pub use host::model;
 pub use host::{Applied, Choices, HostLock, Keys, Plan};

@@ -12,6 +12,9 @@ use crate::clock::now;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Not even root can create it.
+const NO_DIRECTORY: &str = "/proc/none";
+
 /// A child process. Killed with SIGKILL when dropped.
 #[derive(Debug)]
 pub struct Process(Child);
@@ -19,10 +22,16 @@ pub struct Process(Child);
 impl Process {
     /// Starts a program without input. `command` says where its output goes.
     ///
+    /// Unless `command` has a home of its own, it finds no queue and no login of the user who runs the tests, and a
+    /// server without a directory keeps its jobs in memory.
+    ///
     /// # Errors
     ///
     /// The error of the system.
     pub fn start(command: &mut Command) -> io::Result<Self> {
+        if !command.get_envs().any(|(name, _)| name == "HOME" || name == "XDG_STATE_HOME") {
+            command.env("XDG_STATE_HOME", NO_DIRECTORY).env("BEANPOLE_DEFAULT_IN_MEMORY", "true");
+        }
         command.stdin(Stdio::null()).spawn().map(Self)
     }
 
