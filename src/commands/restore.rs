@@ -17,7 +17,7 @@ use beanpole_config::{
 use beanpole_planted::Bug;
 use beanpole_setup::{Choices, HostLock, Keys, Layout, MemberAddress, read_recovery_key};
 use beanpole_tls::{KeyFiles, RecoveryKey};
-use beanpole_tools::backup::{self, Outcome, Restoration};
+use beanpole_tools::backup::{self, Kept, Outcome, Restoration};
 
 /// Restore a backup as a new cluster, or into a data directory
 #[derive(Debug, Args)]
@@ -27,7 +27,8 @@ use beanpole_tools::backup::{self, Outcome, Restoration};
     after_help = "With --address, this host becomes the first member of a new cluster, and the command prints how \
                   to join the others. With only --config, the backup replaces the data of that server. Both keep the \
                   previous data in a subdirectory. With only --data-dir, the directory must be new, and nothing is \
-                  started.\nJobs deleted and tokens revoked since the backup reappear."
+                  started.\nJobs deleted since the backup reappear. So do revoked tokens, unless the data on this host has their \
+                  revocation."
 )]
 pub(super) struct Arguments {
     /// The backup: a directory, a tar file, or - for standard input
@@ -126,7 +127,8 @@ impl Arguments {
         let host = HostLock::of_new_directory(dir).map_err(setup_failed)?;
         let restoration = Restoration::begin(&self.from, dir).map_err(backup_failed)?;
         let has_keys = restoration.keys().is_some();
-        let mut outcome = restoration.finish().map_err(backup_failed)?.outcome(dir, true);
+        let mut outcome =
+            restoration.finish(Kept::All, None).map_err(backup_failed)?.outcome(dir, true);
         host.give_queue_to_owner().map_err(setup_failed)?;
         let dir = shell_word(dir);
         let command = match has_keys {
@@ -146,16 +148,18 @@ impl Arguments {
             return Err(usage("without --address, pass either --config or --data-dir"));
         }
         let variable = std::env::var_os("BEANPOLE_DATA_DIR");
-        if !layout.is_service
-            && data_dir_of_server(None, variable, self.config.clone()).map_err(usage)?.is_none()
-        {
+        // A file that names no directory gives a server another default than a member.
+        let of_server = data_dir_of_server(None, variable, self.config.clone()).map_err(usage)?;
+        let of_server = of_server.and_then(|it| std::path::absolute(it).ok());
+        if !layout.is_service && of_server.as_ref() != Some(&layout.data_dir) {
             return Err(usage(format!(
                 "{} has no `data_dir`: set it to the server's data directory",
                 layout.config.display()
             )));
         }
         let draft = host.new_draft().map_err(setup_failed)?;
-        let restored = Restoration::begin(&self.from, &draft).and_then(Restoration::finish);
+        let restored = Restoration::begin(&self.from, &draft)
+            .and_then(|it| it.finish(Kept::All, Some(&layout.data_dir)));
         let outcome = restored.map_err(backup_failed)?.outcome(&layout.data_dir, true);
         Ok(NewCluster {
             outcome,
@@ -214,20 +218,21 @@ impl Arguments {
         layout: &Layout,
     ) -> Step<Outcome> {
         let old = restoration.keys().map(|it| it.addresses.clone()).unwrap_or_default();
-        let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
+        let kept = match keys {
+            Keys::Unsealed(_) | Keys::Local => Kept::Clients,
+            Keys::New => Kept::Uninvited,
+            Keys::Trial => Kept::Nothing,
+        };
+        let keeps_hosts = kept == Kept::Clients;
         let mut outcome = restoration
-            .finish_member(keeps_hosts)
+            .finish(kept, Some(&layout.data_dir))
             .map_err(backup_failed)?
             .outcome(&layout.data_dir, keeps_hosts);
-        if self.trial {
-            // The lines after the first list tokens, on which a trial has no effect.
-            outcome.text = outcome.text.lines().take(1).collect();
-        }
         outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address));
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
-                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup must join \
-                 again: see Restore in docs/RECOVERY.md.",
+                "\nThe old members were at {}. This one is at {}. Invited hosts that are not listed above must \
+                 join again: see Restore in docs/RECOVERY.md.",
                 old.join(", "),
                 address,
             );

@@ -144,6 +144,22 @@ fn a_backup_that_is_restored_on_every_peer_becomes_one_cluster() {
 }
 
 #[test]
+fn a_restore_on_a_peer_keeps_the_revocations_in_its_data() {
+    let scene = Scene::formed(3);
+    scene.command(0, "token new shop --allow put=*");
+    scene.command(0, "token new kept --allow put=*");
+    scene.command(0, &format!("backup --to {}", scene.shared.path("backup").display()));
+    scene.command(0, "token revoke shop");
+    scene.kill(0);
+    (1..3).for_each(|host| scene.wipe(host));
+    restore(&scene, 0, " --again");
+    (0..3).for_each(|host| scene.start(host));
+    scene.until_voting(3);
+    let tokens = scene.command(0, "token list");
+    assert!(tokens.contains("kept") && !tokens.contains("shop"), "{tokens}");
+}
+
+#[test]
 fn an_agent_follows_a_restore_after_all_of_its_first_peers_are_gone() {
     let scene = Scene::formed(3);
     let (app, secret) = (Machine::new(), scene.shared.path("app"));

@@ -5,5 +5,6 @@ mod mistake_tests;
 mod profile_tests;
 mod recover_tests;
 mod restore_tests;
+mod revocation_tests;
 mod rotation_tests;
 mod scene;

@@ -10,7 +10,7 @@ use super::plan::plan;
 use super::refusal::{Refusal, start_command};
 use super::state::{HostState, Queue};
 use crate::cluster::Cluster;
-use crate::configuration::MemberAddress;
+use crate::configuration::{CA, MemberAddress, TOKENS};
 use crate::error::SetupError;
 use crate::files::find_text;
 use crate::layout::Layout;
@@ -257,10 +257,17 @@ impl HostLock {
     /// Takes the steps of a plan. Only a new certificate needs `certificate_seconds`.
     pub fn carry_out(&self, plan: &Plan, certificate_seconds: u32) -> Result<Applied, SetupError> {
         let source = plan.source.as_ref().map(Layout::credentials);
-        self.apply_now(
-            &plan.decision,
-            Material { certificate_seconds, source, ..Material::of_backup(plan.unsealed.as_ref()) },
-        )
+        let mut material = Material::of_backup(plan.unsealed.as_ref());
+        // The backup's file would bring back the lines that have been deleted since.
+        let tokens = plan.unsealed.as_ref().and_then(|keys| self.tokens_file_under(keys.ca()));
+        material.files.extend(tokens.map(|text| (TOKENS.to_owned(), text)));
+        self.apply_now(&plan.decision, Material { certificate_seconds, source, ..material })
+    }
+
+    /// The tokens file of this host, if it has that CA and the file is not lost.
+    fn tokens_file_under(&self, ca: &str) -> Option<String> {
+        let read = |name| self.layout.credentials().read(name).ok();
+        read(CA).filter(|own| own == ca).and(read(TOKENS)).filter(|text| !text.is_empty())
     }
 
     async fn decide(

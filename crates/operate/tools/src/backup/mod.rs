@@ -6,6 +6,7 @@
 //! `note` is the file that says what a backup has; it is written last, so that
 //! a backup without it is unfinished. `reading` checks a backup, and `restore` makes a new data directory from it.
 //! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `report` says what that loses.
+//! `later_access` keeps both from undoing the revocations that the host knows.
 //! `restored` reports what the new directory has, and `command` has the commands.
 
 mod archive;
@@ -13,6 +14,7 @@ mod command;
 mod copy;
 mod download;
 mod error;
+mod later_access;
 mod make;
 mod note;
 mod reading;
@@ -26,7 +28,7 @@ mod saving;
 pub use archive::STANDARD_STREAM;
 pub use command::{back_up, recover_damaged, recover_in_place, recover_member, verify};
 pub use error::BackupError;
-pub use restore::Restoration;
+pub use restore::{Kept, Restoration};
 pub use restored::{Outcome, Restored};
 pub use retention::newest_in;
 pub use salvage::{confirmation, members_of};

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::BackupError;
-use super::note::BackupNote;
+use super::later_access::{LaterAccess, Origin};
+use super::note::{self, BackupNote};
 use super::reading::{Source, is_archive, open};
-use super::restored::Restored;
+use super::restored::{Access, Restored};
 use beanpole_coordination::clock::Anchor;
 use beanpole_datadir::{OpenError, codec, found};
 use beanpole_protocol::admin::SealedKeys;
@@ -27,14 +28,16 @@ pub struct Restoration {
 }
 
 /// Which credentials a new queue keeps.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kept {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
     /// The directory has no keys. If it gets some, `cluster create` revokes the hosts.
     All,
     /// A member invitation, even a used one, would obtain keys that have been rotated since.
     Clients,
     /// An invited token is enough to get a certificate from a new CA.
     Uninvited,
+    /// A trial needs no token, and cannot know which ones were revoked.
+    Nothing,
 }
 
 impl Restoration {
@@ -69,25 +72,13 @@ impl Restoration {
         self.source.note.keys.as_ref()
     }
 
-    /// Verifies the backup, and writes its queue.
+    /// Verifies the backup, and writes its queue. If that will replace the contents of the data directory `replaced`,
+    /// the later changes to tokens that are known there stay in force.
     ///
     /// # Errors
     ///
     /// [`BackupError`]. The directory is as before.
-    pub fn finish(self) -> Result<Restored, BackupError> {
-        self.write(Kept::All)
-    }
-
-    /// Like [`Self::finish`], for a member that gets keys. Without `keeps_hosts`, those are new.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::finish`].
-    pub fn finish_member(self, keeps_hosts: bool) -> Result<Restored, BackupError> {
-        self.write(if keeps_hosts { Kept::Clients } else { Kept::Uninvited })
-    }
-
-    fn write(self, kept: Kept) -> Result<Restored, BackupError> {
+    pub fn finish(self, kept: Kept, replaced: Option<&Path>) -> Result<Restored, BackupError> {
         let _lock = self.target.lock();
         let Self { source, target } = self;
         let Source { note, reader, .. } = &source;
@@ -99,35 +90,34 @@ impl Restoration {
             wall_nanos: note.now_at_ms.saturating_mul(1_000_000),
             logical: LogicalTime(note.now_nanos),
         };
-        let credentials =
-            write_queue(target, &anchor, reader.records(&backup)?, backup.jobs(), kept)?;
-        Ok(Restored { jobs: backup.jobs(), complete_to_ms: note.complete_to_ms, credentials })
+        let origin = Origin {
+            cluster: note::cluster(&note.cluster)?,
+            time: anchor.logical,
+            ca: note.keys.as_ref().map(|it| it.ca.clone()),
+        };
+        let later = replaced.map(|dir| LaterAccess::read(dir, &origin)).unwrap_or_default();
+        let access =
+            write_queue(target, &anchor, reader.records(&backup)?, backup.jobs(), (kept, &later))?;
+        Ok(Restored { jobs: backup.jobs(), complete_to_ms: note.complete_to_ms, access })
     }
 }
 
-/// Completes a new data directory with `records`, and shows how many of its `jobs` are written. Returns the
-/// credentials to report, including those that end with the old CA.
+/// Completes a new data directory with `records`, and shows how many of its `jobs` are written. Returns what
+/// has become of the credentials.
 pub(super) fn write_queue(
     target: Founding,
     anchor: &Anchor,
     records: impl Iterator<Item = Result<Record, OpenError>>,
     jobs: u64,
-    kept: Kept,
-) -> Result<CredentialBook, OpenError> {
+    (kept, later): (Kept, &LaterAccess),
+) -> Result<Access, OpenError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
-    let mut credentials = CredentialBook::default();
+    let mut access = Access::default();
     let records = records.map(|mut record| {
         if let Ok(Record::Credentials(book)) = &mut record {
-            credentials = CredentialBook::clone(book);
-            // The new cluster would renew and print the old one's first join token, even if that was revoked later.
-            credentials.entries.retain(|_, it| {
-                !it.invitation()
-                    .is_some_and(|it| it.client.is_none() && (it.is_renewable || kept != Kept::All))
-            });
-            // Otherwise, repeating the revocation of a fleet's host could hit another one that has got its name.
-            credentials.entries.values_mut().for_each(|it| it.skip_hosts(HOST_NUMBER_GAP));
-            let mut valid = credentials.clone();
+            access = carry_over(book, kept, later);
+            let mut valid = access.credentials.clone();
             if kept == Kept::Uninvited {
                 valid.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
             }
@@ -139,5 +129,24 @@ pub(super) fn write_queue(
     });
     let result = found(target, &clock, codec::bytes(anchor).into(), records);
     progress.end();
-    result.map(|()| credentials)
+    result.map(|()| access)
+}
+
+fn carry_over(old: &CredentialBook, kept: Kept, later: &LaterAccess) -> Access {
+    let mut credentials = old.clone();
+    later.update(&mut credentials);
+    let tokens = old.entries.iter().filter(|(_, it)| !it.is_invitation()).map(|(name, _)| name);
+    let still_revoked =
+        tokens.filter(|it| !credentials.entries.contains_key(*it)).cloned().collect();
+    // The new cluster would renew and print the old one's first join token, even if that was revoked later.
+    credentials.entries.retain(|_, it| {
+        !it.invitation()
+            .is_some_and(|it| it.client.is_none() && (it.is_renewable || kept != Kept::All))
+    });
+    if kept == Kept::Nothing {
+        credentials.entries.clear();
+    }
+    // Otherwise, repeating the revocation of a fleet's host could hit another one that has got its name.
+    credentials.entries.values_mut().for_each(|it| it.skip_hosts(HOST_NUMBER_GAP));
+    Access { is_updated: credentials.version != old.version, credentials, still_revoked }
 }

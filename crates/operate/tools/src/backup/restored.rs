@@ -23,7 +23,18 @@ pub struct Restored {
     pub(super) jobs: u64,
     /// Everything that clients were told before this moment is in it, milliseconds since 1970.
     pub(super) complete_to_ms: u64,
+    pub(super) access: Access,
+}
+
+/// What has become of the tokens and invitations.
+#[derive(Debug, Default)]
+pub(super) struct Access {
+    /// Includes those that end with the old CA.
     pub(super) credentials: CredentialBook,
+    /// The host has known later changes.
+    pub(super) is_updated: bool,
+    /// The tokens that those changes have removed.
+    pub(super) still_revoked: Vec<String>,
 }
 
 impl Restored {
@@ -35,18 +46,28 @@ impl Restored {
         outcome
     }
 
-    /// `rest` completes the first sentence. The tokens are listed, because later revocations are lost.
+    /// `rest` completes the first sentence. The tokens are listed, because the host may have missed a revocation.
     pub(super) fn described(&self, dir: &Path, rest: &str, keeps_hosts: bool) -> Outcome {
         let jobs = self.jobs;
         let noun = if jobs == 1 { "job" } else { "jobs" };
         let mut text = format!("{} has {jobs} {noun}{rest}", dir.display());
         let now = Duration::from_nanos(SystemClock::new(None).wall_nanos()).as_secs();
-        let entries = self.credentials.entries.iter().filter(|(_, it)| !has_ended(it, now));
+        let Access { credentials, is_updated, still_revoked } = &self.access;
+        if !still_revoked.is_empty() {
+            let names = still_revoked.join(", ");
+            text +=
+                &format!("\nThese tokens stay revoked, as in the newer data on this host: {names}");
+        }
+        let entries = credentials.entries.iter().filter(|(_, it)| !has_ended(it, now));
         let (valid, revoked): (Vec<_>, Vec<_>) =
             entries.partition(|(_, it)| keeps_hosts || !it.is_invited() && !it.is_invitation());
+        let when =
+            if *is_updated { "after this host last heard of them" } else { "after that time" };
         let headings = [
-            "These tokens and invitations are valid, even if they were revoked or used up after that time. End such access \
-             again with `beanpole token revoke NAME`:",
+            &format!(
+                "These tokens and invitations are valid, even if they were revoked or used up {when}. End such access \
+                 again with `beanpole token revoke NAME`:"
+            ),
             "These tokens and invitations end with the old CA:",
         ];
         for (heading, entries) in

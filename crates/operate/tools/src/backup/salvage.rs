@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::BackupError;
+use super::later_access::{LaterAccess, Origin, cas_in};
 use super::report::{report, wall_time_ms};
 use super::restore::{Kept, write_queue};
 use super::restored::Restored;
@@ -34,7 +35,7 @@ pub(super) fn recover_damaged(
     if salvage.damage().is_empty() && until.is_none() {
         return Err(BackupError::NotDamaged(from.to_owned()));
     }
-    make(salvage, to, |salvage, salvaged, anchor| {
+    make(salvage, (from, to), |salvage, salvaged, anchor| {
         say(&report(salvage, salvaged, anchor));
         Ok(())
     })
@@ -52,7 +53,7 @@ pub(super) fn recover_member(
     // Nobody types it without having read what is printed with it.
     let word = confirmation(salvage.cluster());
     let mut complete_to_ms = 0;
-    let made = make(salvage, to, |salvage, salvaged, anchor| {
+    let made = make(salvage, (from, to), |salvage, salvaged, anchor| {
         if !salvage.damage().is_empty() {
             say(&report(salvage, salvaged, anchor));
         }
@@ -100,14 +101,14 @@ pub(super) fn require_outside(from: &Path, to: &Path) -> Result<(), BackupError>
 /// Reads all jobs, and makes the data directory `to` unless `look` refuses.
 fn make(
     salvage: Salvage,
-    to: &Path,
+    (from, to): (&Path, &Path),
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
 ) -> Result<Restored, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let target = Founding::begin(Arc::clone(&disk), to).map_err(OpenError::from)?;
     // No server may start there before the run files are removed.
     let lock = target.lock();
-    let made = write(&salvage, target, look);
+    let made = write(&salvage, (from, target), look);
     // The threads of the survey end here, so that nothing is written afterwards.
     drop(salvage);
     // Jobs for which there was no memory. The new queue has them in its checkpoint.
@@ -121,7 +122,7 @@ fn make(
 
 fn write(
     salvage: &Salvage,
-    target: Founding,
+    (from, target): (&Path, Founding),
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
 ) -> Result<Restored, BackupError> {
     // The smallest budget, so that this works wherever the server did.
@@ -138,7 +139,16 @@ fn write(
     };
     let anchor = noted.map_or_else(now, |anchor| Anchor { boot_id: 0, ..anchor });
     look(salvage, &salvaged, &anchor)?;
-    let credentials =
-        write_queue(target, &anchor, salvaged.records()?, salvaged.jobs(), Kept::Clients)?;
-    Ok(Restored { jobs: salvaged.jobs(), complete_to_ms: 0, credentials })
+    let ca = cas_in(from).into_iter().next();
+    // This also finds the revocations in the entries that `--until` excludes.
+    let later =
+        LaterAccess::read(from, &Origin { cluster: salvage.cluster(), time: salvaged.time(), ca });
+    let access = write_queue(
+        target,
+        &anchor,
+        salvaged.records()?,
+        salvaged.jobs(),
+        (Kept::Clients, &later),
+    )?;
+    Ok(Restored { jobs: salvaged.jobs(), complete_to_ms: 0, access })
 }

@@ -1,5 +1,7 @@
 //! Finds what is damaged in a data directory, and from where to begin.
 
+mod credentials;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
