@@ -239,7 +239,9 @@ impl Arguments {
         let layout = &member.layout;
         let flags = Settings { data_dir: Some(layout.data_dir.clone()), ..Settings::default() };
         let variables = self.flags.remaining(std::env::vars_os()).into_iter();
-        let loaded = Loaded::read(Some(&layout.config), &flags, variables).map_err(usage)?;
+        let mut loaded = Loaded::read(Some(&layout.config), &flags, variables).map_err(usage)?;
+        let check = super::reread::RereadDeclaration(self.declaration.clone());
+        loaded.config.server.settings_check = Some(Arc::new(check));
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
         let peers = Arc::clone(&declared.peers);
         let restart = Reexec::new(std::env::args_os().skip(1).collect(), "--check-restart");

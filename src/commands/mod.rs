@@ -42,6 +42,7 @@ mod preflight;
 mod printed_tests;
 mod recover;
 mod replaced_profile;
+mod reread;
 mod restore;
 mod server;
 #[cfg(test)]

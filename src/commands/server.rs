@@ -153,6 +153,7 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         Err(error) => return Err(usage(error)),
     };
     loaded.warnings.extend(arguments.warning().map(str::to_owned));
+    super::reread::watch(&mut loaded.config, arguments.config.as_ref(), &arguments.settings);
     if arguments.check_config {
         return check_config(&loaded);
     }

@@ -3,3 +3,4 @@
 mod limit_tests;
 mod repair_tests;
 mod scene;
+mod start_tests;

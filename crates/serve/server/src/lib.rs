@@ -61,6 +61,6 @@ pub use error::ServerError;
 pub use keyring::{Keyring, KeyringState};
 pub use listener::BindError;
 pub use operator::refusals_of_rules;
-pub use options::{Address, ClusterConfig, Enrolment, Machine, TlsConfig};
+pub use options::{Address, ClusterConfig, Enrolment, Machine, SettingsCheck, TlsConfig};
 pub use server::Server;
 pub use settings::Settings;

@@ -17,6 +17,12 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The kernel's boot id is 36 characters and the end of a line.
 const BOOT_ID_BYTES_MAX: u64 = 64;
 
+/// Reads the settings of the process again, as its next start would.
+pub trait SettingsCheck: std::fmt::Debug + Send + Sync {
+    /// Why that start would fail, or open another queue; `None` if it would not. It may quote a file. Blocks.
+    fn obstacle(&self) -> Option<String>;
+}
+
 /// What a member gives to the hosts that it has invited.
 #[derive(Debug)]
 pub struct Enrolment {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::access::Names;
 use super::keyring::Keyring;
 use super::limits;
-use super::options::{Address, ClusterConfig, Enrolment, TlsConfig};
+use super::options::{Address, ClusterConfig, Enrolment, SettingsCheck, TlsConfig};
 use beanpole_datadir::Restart;
 use beanpole_declared::Peers;
 use beanpole_protocol::admin::Setup;
@@ -62,6 +62,8 @@ pub struct Settings {
     pub peers: Option<Arc<Peers>>,
     /// Restarts the process for a repair. `None`: a member only reports damaged files.
     pub restart: Option<Arc<dyn Restart>>,
+    /// `None`: the settings come from no file that could change.
+    pub settings_check: Option<Arc<dyn SettingsCheck>>,
 }
 
 impl Settings {
@@ -139,6 +141,7 @@ impl Default for Settings {
             cluster: None,
             peers: None,
             restart: None,
+            settings_check: None,
         }
     }
 }

@@ -177,20 +177,6 @@ impl ColdRuns {
         }
     }
 
-    /// Creates the folders of the data files again if a write has failed because one is gone, and has the files verified
-    /// that were in it.
-    pub(crate) async fn restore_folders(&self, checkpoint: Option<DataFile>) {
-        let Some(damage) = self.damage() else { return };
-        let files = damage.files.clone();
-        if beanpole_system::offload::blocking(move || files.restore_folders()).await {
-            let runs = self.with(|set| set.durable_files());
-            runs.iter()
-                .map(DataFile::from)
-                .chain(checkpoint)
-                .for_each(|it| damage.suspects.add(it));
-        }
-    }
-
     fn read_body(&self, job: Option<JobId>, at: ColdBody) -> Bytes {
         let read = self.read(|runs| runs.set.body(&pointer(at)));
         if let (Err(error), Some(job), Some(damage)) = (&read, job, self.damage()) {

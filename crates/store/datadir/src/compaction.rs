@@ -95,7 +95,6 @@ impl Compaction {
             self.background.set_pace(self.pace());
             self.memory.tell_freed();
             if has_failed {
-                self.cold.restore_folders(None).await;
                 // The next failure would begin another round at once.
                 tokio::time::sleep(INTERVAL).await;
             }

@@ -37,7 +37,7 @@ mod wait_budget;
 
 pub use checkpoint::due::CheckpointLimits;
 pub use checkpoint::snapshot;
-pub use damage::{Damage, DataFile, REPAIRS_MAX, Remedy, Restart};
+pub use damage::{Damage, DataFile, DirectoryFault, REPAIRS_MAX, Remedy, Restart};
 pub use error::OpenError;
 pub use history::{CheckpointMade, HISTORY_MAX, History, Start};
 pub use host::Host;

@@ -41,6 +41,7 @@ use crate::error::OpenError;
 use crate::history::{History, Start};
 use crate::log_format::follow_format;
 use crate::options::{Durability, OpenOptions};
+use crate::scrub::Scrubber;
 use crate::snapshot_source::Transfers;
 use crate::space::{DiskSpace, StorageGauges};
 use crate::state::{SharedState, State};
@@ -84,6 +85,7 @@ pub(crate) struct Files {
     history: Arc<History>,
     clock: Arc<dyn Clock>,
     pub(crate) context: ReceiverContext,
+    pub(crate) scrubber: Scrubber,
 }
 
 /// The log as the start has found it.
@@ -342,6 +344,7 @@ impl Opening {
         };
         let state = Arc::new(SharedState::new(state, self.memory));
         follow_format(&wal, context.level.load(Ordering::Relaxed));
+        let scrubber = Scrubber::new(self.damage, &state, &context, wal.segments());
         let store = Store {
             owner: identity.owner,
             state: Arc::clone(&state),
@@ -357,9 +360,10 @@ impl Opening {
                 history,
                 clock: self.clock,
                 context,
+                scrubber: scrubber.clone(),
             }),
         };
-        Ok((store, Upkeep::new(state, space, checkpointer, compaction, self.damage)))
+        Ok((store, Upkeep::new(state, space, checkpointer, compaction, scrubber)))
     }
 
     /// Opens the log and restores the state from the checkpoint that was `found`.

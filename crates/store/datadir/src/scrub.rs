@@ -1,20 +1,26 @@
 //! Finds damage before a job is needed: rereads all checkpoints, run files and the log once a day, and suspects at once.
+//!
+//! Every few seconds, it also checks that the directory, its identity and those files are still there.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use crate::checkpoint::listed::ListedRuns;
+use crate::checkpoint::snapshot::ReceiverContext;
 use crate::cold::ColdRuns;
-use crate::damage::{Damage, DataFile, DataFiles, Remedy, STEP_BYTES, Use};
+use crate::damage::{Damage, DataFile, DataFiles, DirectoryFault, Remedy, STEP_BYTES, Use};
 use crate::state::SharedState;
 use beanpole_cold::RunUid;
 use beanpole_system::chain::Chain;
 use beanpole_system::{offload, periodic};
 use beanpole_wal::error::StorageError;
+use beanpole_wal::identity::DataDirectory;
+use beanpole_wal::lock::Whereabouts;
 use beanpole_wal::wal::Segments;
 
 const FILE: &str = "scrub";
@@ -38,16 +44,20 @@ const TRUST: Duration = Duration::from_secs(60);
 /// The time between two checks whether a damaged file is still needed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time between two checks whether all files of the log exist and have their lengths.
+/// The time between two checks whether all files that a start needs exist and have their lengths.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct Scrubber {
-    pub(crate) damage: Arc<Damage>,
-    pub(crate) state: Arc<SharedState>,
-    pub(crate) cold: ColdRuns,
-    pub(crate) listed: ListedRuns,
-    pub(crate) segments: Segments,
+    damage: Arc<Damage>,
+    state: Arc<SharedState>,
+    /// It is weak, because the last step of a check must not keep a closed store locked.
+    directory: Weak<Mutex<DataDirectory>>,
+    cold: ColdRuns,
+    listed: ListedRuns,
+    segments: Segments,
+    /// The files that the last check has missed. It is locked during a check.
+    lost: Arc<Mutex<BTreeSet<DataFile>>>,
 }
 
 /// The progress of the last pass, which a restart continues. These are the contents of the file, by position.
@@ -61,14 +71,32 @@ struct Pass {
 }
 
 impl Scrubber {
+    pub(crate) fn new(
+        damage: Arc<Damage>,
+        state: &Arc<SharedState>,
+        context: &ReceiverContext,
+        segments: Segments,
+    ) -> Self {
+        Self {
+            damage,
+            state: Arc::clone(state),
+            directory: Arc::downgrade(&context.directory),
+            cold: context.cold.clone(),
+            listed: context.listed.clone(),
+            segments,
+            lost: Arc::default(),
+        }
+    }
+
     /// Runs for as long as it is polled.
     pub(crate) async fn run(self) {
-        tokio::join!(
-            self.check_suspects(),
-            self.check_daily(),
-            self.find_lost_segments(),
-            self.review()
-        );
+        tokio::join!(self.check_suspects(), self.check_daily(), self.keep_listed(), self.review());
+    }
+
+    /// Looks for lost files now, and waits until they are recorded as damage.
+    pub(crate) async fn examine(&self) {
+        let lost = self.blocking(Self::find_lost).await;
+        self.damage.verify(&lost).await;
     }
 
     async fn check_suspects(&self) {
@@ -106,12 +134,63 @@ impl Scrubber {
     }
 
     /// People free a full disk by deleting or emptying "log files", and writes to an open file still succeed after that.
-    async fn find_lost_segments(&self) {
+    async fn keep_listed(&self) {
         loop {
             periodic::next(LISTING_INTERVAL).await;
-            let suspects = self.blocking(|it| it.segments.suspects()).await;
-            suspects.into_iter().for_each(|it| self.damage.suspects.add(DataFile::Segment(it)));
+            self.blocking(Self::find_lost).await;
         }
+    }
+
+    /// Returns the files that seem to be lost, which are suspects from now on. Writes the identity and the folders
+    /// again, and records what else would keep the directory from opening. Blocks.
+    fn find_lost(&self) -> Vec<DataFile> {
+        let Some(directory) = self.directory.upgrade() else { return Vec::new() };
+        let mut known = self.lost.lock();
+        let whereabouts = directory.lock().locate();
+        if whereabouts != Whereabouts::InPlace {
+            // A repair would write to another disk, or into the directory of another server.
+            let dir = self.damage.files.dir.clone();
+            self.damage.set_directory_fault(Some(match whereabouts {
+                Whereabouts::Deleted => DirectoryFault::Deleted(dir),
+                _ => DirectoryFault::Moved(dir),
+            }));
+            return Vec::new();
+        }
+        let (lost, mut errors) = self.probe_files();
+        // A file that has been put back is read too, which ends its damage.
+        lost.union(&known).for_each(|file| self.damage.suspects.add(*file));
+        *known = lost;
+        errors.extend(self.damage.files.restore_folders().err());
+        match directory.lock().restore_identity() {
+            Ok(false) => {}
+            Ok(true) => {
+                tracing::warn!(target: "beanpole", "the file `identity` was missing or damaged, and has been written again");
+            }
+            Err(error) => errors.push(error),
+        }
+        let error = errors.into_iter().find(|error| !error.is_shortage());
+        let fault = error.map(|error| DirectoryFault::Unusable(Chain(&error).to_string()));
+        self.damage.set_directory_fault(fault);
+        known.iter().copied().collect()
+    }
+
+    /// The files that are deleted or cut short, and the errors of those that cannot be opened for another reason. Blocks.
+    fn probe_files(&self) -> (BTreeSet<DataFile>, Vec<StorageError>) {
+        let mut lost =
+            BTreeSet::from_iter(self.segments.suspects().into_iter().map(DataFile::Segment));
+        let mut errors =
+            Vec::from_iter(self.segments.verify_manifest().err().filter(|it| !it.is_loss()));
+        let needed = self.needed();
+        // An older checkpoint is removed before the state has switched to a received one.
+        let newest = needed.iter().rfind(|file| matches!(file, DataFile::Checkpoint(_)));
+        for file in needed.iter().filter(|file| Some(*file) >= newest) {
+            match self.damage.files.probe(*file) {
+                Ok(()) => {}
+                Err(error) if error.is_loss() => lost.extend([*file]),
+                Err(error) => errors.push(error),
+            }
+        }
+        (lost, errors)
     }
 
     /// Forgets damaged files when nothing needs them any more.

@@ -17,7 +17,7 @@ use beanpole_system::periodic;
 use crate::checkpoint::writing::{Checkpointer, NoCheckpoint};
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
-use crate::damage::{Damage, DataFile, Remedy};
+use crate::damage::{DataFile, Remedy};
 use crate::host::Host;
 use crate::scrub::Scrubber;
 use crate::space::DiskSpace;
@@ -57,13 +57,10 @@ impl Upkeep {
         space: DiskSpace,
         mut checkpointer: Checkpointer,
         compaction: Compaction,
-        damage: Arc<Damage>,
+        scrubber: Scrubber,
     ) -> Self {
         // Measured before the first put is judged.
         checkpointer.measure(&state, &space, space.read_now());
-        let (cold, listed) = (checkpointer.cold.clone(), checkpointer.listed.clone());
-        let segments = checkpointer.wal.segments();
-        let scrubber = Scrubber { damage, state: Arc::clone(&state), cold, listed, segments };
         Self { state, files: Some(Files { space, checkpointer, compaction, scrubber }) }
     }
 
@@ -169,8 +166,6 @@ async fn keep_log_short<H: Host>(
                     tracing::error!("no checkpoint could be made: {}", Chain(&error));
                 }
                 *state.checkpoint_failure.lock() = Some(Chain(&error).to_string());
-                let checkpoint = newest.map(DataFile::Checkpoint);
-                checkpointer.cold.restore_folders(checkpoint).await;
                 pause += PAUSE;
             }
         }

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use beanpole_system::disk::is_full;
+use beanpole_system::disk::{is_full, is_shortage};
 
 /// Linux's codes for a bad sector, a wrong checksum of the file system, and damaged metadata: EIO, EBADMSG and EUCLEAN.
 const UNREADABLE: [i32; 3] = [5, 74, 117];
@@ -169,6 +169,11 @@ impl StorageError {
     /// True if the disk was full. The call may succeed later.
     pub fn is_full(&self) -> bool {
         matches!(&self.fault, Fault::Io { source, .. } if is_full(source))
+    }
+
+    /// True if the process lacked descriptors or memory, which says nothing about the file.
+    pub fn is_shortage(&self) -> bool {
+        matches!(&self.fault, Fault::Io { source, .. } if is_shortage(source))
     }
 
     /// True if the file is damaged or missing.

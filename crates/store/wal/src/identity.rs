@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
-use crate::{lock, privacy};
+use crate::lock::{self, Held, Whereabouts};
+use crate::privacy;
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, replace_file};
 use beanpole_system::named_path;
@@ -41,7 +42,7 @@ pub struct DataDirectory {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     identity: Identity,
-    lock: Arc<dyn DiskLock>,
+    lock: Arc<Held>,
 }
 
 /// The contents of the identity file.
@@ -90,7 +91,7 @@ impl DataDirectory {
             }
             create(&*disk, path)?;
         }
-        let lock = lock(&*disk, path)?;
+        let lock = hold(&*disk, path)?;
         // Read again under the lock: another server may have started here meanwhile.
         let identity = match read(&*disk, path)? {
             Some(identity) => identity,
@@ -119,7 +120,36 @@ impl DataDirectory {
 
     /// The lock, for a thread that may write after this is dropped.
     pub fn lock(&self) -> Arc<dyn DiskLock> {
-        Arc::clone(&self.lock)
+        Arc::clone(&self.lock) as _
+    }
+
+    /// Checks that the path still leads to the locked directory. If that was deleted, a new one in its place is
+    /// locked instead, so that the server can save its jobs there.
+    pub fn locate(&mut self) -> Whereabouts {
+        let (disk, path) = (&*self.disk, &self.path);
+        // It may already have small files of this server, such as the progress of the daily verification.
+        let is_vacant =
+            || matches!(is_there(disk, path), Ok(false)) && refuse_foreign_data(disk, path).is_ok();
+        if self.lock.whereabouts(&self.path) == Whereabouts::Deleted
+            && is_vacant()
+            && let Ok(lock) = hold(disk, path)
+        {
+            self.lock = lock;
+            privacy::tighten(&self.path);
+        }
+        self.lock.whereabouts(&self.path)
+    }
+
+    /// Writes the identity again, unless its file has it. Returns whether it had to. The directory must be
+    /// [in place](Self::locate), because the path may otherwise lead to that of another server.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn restore_identity(&self) -> Result<bool, StorageError> {
+        if read(&*self.disk, &self.path).is_ok_and(|found| found == Some(self.identity)) {
+            return Ok(false);
+        }
+        write(&*self.disk, &self.path, &self.identity).map(|()| true)
     }
 
     /// Increments the incarnation. Returns the new one, which is durable.
@@ -247,12 +277,16 @@ pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageErr
 /// # Errors
 /// When another server has it, or an error of the disk.
 pub fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageError> {
+    Ok(hold(disk, path)?)
+}
+
+fn hold(disk: &dyn Disk, path: &Path) -> Result<Arc<Held>, StorageError> {
     let file = path.join(lock::NAME);
-    match lock::take(disk, path) {
+    match lock::hold(disk, path) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(Part::Directory.fault(path, Fault::Locked))
         }
-        locked => locked.map(Arc::from).context(Part::Directory, "lock", &file),
+        locked => locked.map(Arc::new).context(Part::Directory, "lock", &file),
     }
 }
 

@@ -8,33 +8,68 @@ use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::libc::{F_RDLCK, F_UNLCK, F_WRLCK, c_int, flock};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, fstat, stat};
 
 use beanpole_system::disk::{Disk, DiskLock, probe_lock, retry_lock, share_lock};
 
 /// The name of the lock file.
 pub const NAME: &str = "lock";
 
-struct Held {
+/// Both parts of the lock.
+pub(crate) struct Held {
     // It is dropped first, so that the next holder of the file finds no claim.
-    _claim: Option<OwnedFd>,
+    claim: Option<OwnedFd>,
     _file: Box<dyn DiskLock>,
 }
 
+/// Where a locked directory is now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whereabouts {
+    /// Its path still leads to it.
+    InPlace,
+    /// It was renamed, or its volume was unmounted or covered.
+    Moved,
+    /// It no longer exists.
+    Deleted,
+}
+
 impl DiskLock for Held {}
+
+impl Held {
+    /// Other errors than a missing path are left to the files in the directory.
+    pub(crate) fn whereabouts(&self, dir: &Path) -> Whereabouts {
+        let Some(Ok(held)) = self.claim.as_ref().map(fstat) else { return Whereabouts::InPlace };
+        let is_elsewhere = match stat(dir) {
+            Ok(found) => (found.st_dev, found.st_ino) != (held.st_dev, held.st_ino),
+            Err(error) => error == Errno::ENOENT,
+        };
+        match is_elsewhere {
+            false => Whereabouts::InPlace,
+            true if held.st_nlink == 0 => Whereabouts::Deleted,
+            true => Whereabouts::Moved,
+        }
+    }
+}
 
 /// Locks `dir` as a running server does. Waits a moment for a process that is exiting.
 ///
 /// # Errors
 /// `WouldBlock` when another process has it; else an error of the system.
 pub fn take(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn DiskLock>> {
-    let Some(real) = disk.machine_path(dir) else { return disk.lock(&dir.join(NAME)) };
+    Ok(Box::new(hold(disk, dir)?))
+}
+
+pub(crate) fn hold(disk: &dyn Disk, dir: &Path) -> io::Result<Held> {
+    let Some(real) = disk.machine_path(dir) else {
+        return Ok(Held { claim: None, _file: disk.lock(&dir.join(NAME))? });
+    };
     // This comes first, so that a refused process leaves no lock file, which might belong to the wrong user.
     retry_lock(|| require_unclaimed(&real))?;
     let file = disk.lock(&dir.join(NAME))?;
-    Ok(Box::new(Held { _claim: claim(&real)?, _file: file }))
+    Ok(Held { claim: claim(&real)?, _file: file })
 }
 
 /// Waits as [`take`] does, but creates nothing and keeps nothing.
@@ -58,9 +93,9 @@ pub fn share(dir: &Path) -> io::Result<Box<dyn DiskLock>> {
 /// A directory cannot be opened for writing, so it only takes shared locks. Each process therefore locks first, and
 /// then looks for another holder. Where the system has no such locks, the file alone protects the directory.
 fn claim(dir: &Path) -> io::Result<Option<OwnedFd>> {
-    let locked = |opened: &OwnedFd| fcntl(opened, FcntlArg::F_OFD_SETLK(&whole(F_RDLCK))).is_ok();
-    let claim = open_dir(dir).filter(locked);
-    claim.iter().try_for_each(require_no_other).map(|()| claim)
+    let locked = |opened: &&OwnedFd| fcntl(opened, FcntlArg::F_OFD_SETLK(&whole(F_RDLCK))).is_ok();
+    let claim = open_dir(dir);
+    claim.iter().filter(locked).try_for_each(require_no_other).map(|()| claim)
 }
 
 fn require_unclaimed(dir: &Path) -> io::Result<()> {

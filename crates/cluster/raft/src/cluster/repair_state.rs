@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use beanpole_datadir::snapshot::SnapshotSource;
-use beanpole_datadir::{Damage, REPAIRS_MAX};
+use beanpole_datadir::{Damage, DirectoryFault, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
 const LAST_RESORT: &str = "give up an unreadable job that keeps blocking the workers: stop them and their agents, and repeat \
@@ -124,7 +124,25 @@ pub(super) fn problems(
         let text = format!("the disk of member {member} has damaged files at least {REPAIRS_MAX} times within a week, so further damage is not repaired");
         ProblemKind::DiskFailing.found(text, &fix_for(&Obstacle::FailingDisk))
     });
-    of_files.into_iter().chain(of_disk).collect()
+    let of_directory = damage.directory_fault().map(|fault| directory_problem(member, &fault));
+    of_directory.into_iter().chain(of_files).chain(of_disk).collect()
+}
+
+fn directory_problem(member: u64, fault: &DirectoryFault) -> Problem {
+    let fix = match fault {
+        DirectoryFault::Deleted(_) => {
+            "keep it running, and create that directory again, empty and with the server's user as its owner. It then \
+             saves the jobs that it has in memory"
+        }
+        DirectoryFault::Moved(_) => {
+            "move it back or mount its volume again, before that member restarts"
+        }
+        DirectoryFault::Unusable(_) => {
+            "check the owner and the permissions of that file, the free space and the kernel log, before that member restarts"
+        }
+    };
+    let text = format!("member {member} could not start again with its jobs: {fault}");
+    ProblemKind::Damaged.found(text, fix)
 }
 
 pub(super) fn log(problem: &Problem) {

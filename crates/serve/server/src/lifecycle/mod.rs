@@ -176,6 +176,7 @@ impl Lifecycle {
     ) {
         task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_notes_shared());
         task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_surveyed());
+        task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_next_start_checked());
         if let Some(probes) = probes {
             task::spawn_in(&mut self.tasks, probes.answer_with(operator));
         }

@@ -3,7 +3,7 @@
 //! `jobs` has the requests about jobs, tubes and rules, `access` those about tokens and keys, and `attention` the problems
 //! and the advice. Changes arrive at the leader through [`Delegate`]. All share the `state`, and a caller sees only its
 //! `visible` tubes. `files` serves remote backups. `clients` lists what is not replicated, and completes it from the other
-//! members through `sharing`.
+//! members through `sharing`. `next_start` checks that the server could start again.
 
 mod access;
 mod attention;
@@ -13,6 +13,7 @@ mod followers;
 pub(crate) mod jobs;
 mod last_backup;
 mod metrics;
+mod next_start;
 mod notes;
 mod sharing;
 mod state;
@@ -55,7 +56,9 @@ impl Administrator for Operator {
 
 impl Delegate for Operator {
     fn findings(&self, member: u64) -> Findings {
-        self.own_findings(member)
+        let mut findings = self.own_findings(member);
+        findings.problems.extend(self.next_start.problem(member, &findings.problems));
+        findings
     }
 
     fn setup(&self) -> Setup {
@@ -124,6 +127,7 @@ impl Operator {
             client_address,
             checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
             last_backup,
+            next_start: next_start::NextStart::new(settings.settings_check.clone()),
             recently_refused: 0.into(),
             cached_pool_waits: parking_lot::Mutex::default(),
             changing_access: tokio::sync::Mutex::default(),
@@ -150,7 +154,12 @@ impl Operator {
             Request::Rotation(request) => self.rotation(request).await?,
             Request::Status => self.status().await,
             Request::Problems => {
-                Reply::Problems { problems: self.problems_in(&self.member.examine_all().await) }
+                tokio::join!(self.next_start.check_now(), self.member.examine_all());
+                Reply::Problems { problems: self.problems_in(&self.member.known_findings()) }
+            }
+            Request::Findings => {
+                self.next_start.check_now().await;
+                self.member.administer(request).await
             }
             Request::Confirm => {
                 Reply::Confirmation { is_current: self.is_current_within(CONFIRM_LIMIT).await }
@@ -184,6 +193,11 @@ impl Operator {
             Request::Schedules => self.schedules(visible).await,
             other => self.answer_change(other).await?,
         })
+    }
+
+    /// Never completes.
+    pub(crate) async fn keep_next_start_checked(self: Arc<Self>) {
+        self.next_start.run(&self.member).await;
     }
 
     /// Answers a change of jobs, tubes or the cluster, or any other request about the cluster.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::files::Checkpoints;
 use super::followers::Followers;
 use super::last_backup::LastBackup;
+use super::next_start::NextStart;
 use super::notes::Notes;
 use super::tube_row::PoolWaits;
 use crate::context::ServerContext;
@@ -40,7 +41,7 @@ pub(super) struct Survey {
     pub(super) refusing_all: Vec<&'static str>,
     /// Jobs have waited for ten minutes, in which no job has run.
     pub(super) is_stalled: bool,
-    /// A backup has missed them, and they are not back yet.
+    /// They are missing or damaged.
     pub(super) lacks_key_files: bool,
     /// A time zone that a schedule names, and this member does not know.
     pub(super) unknown_zone: Option<String>,
@@ -68,6 +69,7 @@ pub(crate) struct Operator {
     pub(super) client_address: String,
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
+    pub(super) next_start: NextStart,
     pub(super) notes: Notes,
     pub(super) survey: parking_lot::Mutex<Survey>,
     /// For how long this member has had a quorum. Only counted if it has tokens.

@@ -105,14 +105,31 @@ impl DataFiles {
         Ok(files)
     }
 
-    /// Creates the folders that are missing, unless the whole data directory is. Returns whether it has created one.
-    pub(crate) fn restore_folders(&self) -> bool {
-        let is_missing = |dir: &Path| {
-            self.disk.list(dir).is_err_and(|it| it.kind() == std::io::ErrorKind::NotFound)
-        };
-        let restore = |dir: PathBuf| is_missing(&dir) && self.disk.create_dir(&dir).is_ok();
-        !is_missing(&self.dir)
-            && ["runs", "checkpoints"].map(|it| restore(self.dir.join(it))).contains(&true)
+    /// Creates the folders that are missing. The data directory must be in place.
+    pub(crate) fn restore_folders(&self) -> Result<(), StorageError> {
+        ["runs", "checkpoints"].into_iter().try_for_each(|name| {
+            let dir = self.dir.join(name);
+            match self.disk.list(&dir) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                    self.disk.create_dir(&dir).context(Part::Directory, "create", &dir)
+                }
+                listed => listed.map(drop).context(Part::Directory, "list", &dir),
+            }
+        })
+    }
+
+    /// Opens `file` as a start would, and reads only its ends. That shows whether it is deleted or cut short.
+    pub(crate) fn probe(&self, file: DataFile) -> Result<(), StorageError> {
+        let path = &self.path(file);
+        let open = || self.disk.open(path).context(file.part(), "open", path);
+        match file {
+            DataFile::Checkpoint(index) => {
+                CheckpointReader::open(&*self.disk, path, self.owner.cluster, index).map(drop)
+            }
+            DataFile::Run(uid) => RunCheck::new(open()?, path, RunUid(uid)).map(drop),
+            // Only the log knows how long it must be.
+            DataFile::Segment(_) => open().map(drop),
+        }
     }
 
     /// False if it exists, or if an error of the disk hides whether it does.

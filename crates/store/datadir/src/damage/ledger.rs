@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,20 @@ pub trait Restart: Debug + Send + Sync {
     fn restart(&self) -> !;
 }
 
+/// What would keep the next start from finding its jobs, and no repair can end.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DirectoryFault {
+    /// The data directory at this path no longer exists.
+    #[error("its data directory {} was deleted", .0.display())]
+    Deleted(PathBuf),
+    /// This path no longer leads to the data directory.
+    #[error("its data directory {} was moved or unmounted", .0.display())]
+    Moved(PathBuf),
+    /// A file cannot be opened or written again, for this reason.
+    #[error("{0}")]
+    Unusable(String),
+}
+
 /// The damage that a member knows of. It outlasts a restart.
 pub struct Damage {
     pub(crate) files: DataFiles,
@@ -46,6 +61,7 @@ pub struct Damage {
     /// What the file has. It is locked during a write, for which readers of `record` must not wait.
     saved: Mutex<Record>,
     found: Notify,
+    directory_fault: Mutex<Option<DirectoryFault>>,
 }
 
 /// The contents of the file, by position.
@@ -81,6 +97,7 @@ impl Damage {
             record,
             saved,
             found: Notify::new(),
+            directory_fault: Mutex::default(),
         })
     }
 
@@ -94,6 +111,18 @@ impl Damage {
         let record = self.record.lock();
         let of_job = record.last_needed.and_then(|file| record.damaged.get(&file));
         of_job.or(record.damaged.values().next()).cloned()
+    }
+
+    /// What was wrong with the data directory itself, a few seconds ago.
+    pub fn directory_fault(&self) -> Option<DirectoryFault> {
+        self.directory_fault.lock().clone()
+    }
+
+    pub(crate) fn set_directory_fault(&self, fault: Option<DirectoryFault>) {
+        let before = std::mem::replace(&mut *self.directory_fault.lock(), fault.clone());
+        if let Some(fault) = fault.filter(|fault| before.as_ref() != Some(fault)) {
+            tracing::error!(target: "beanpole", "this server could not start again with its jobs: {fault}. See docs/DAMAGE.md");
+        }
     }
 
     /// Completes as soon as a damaged file is known.

@@ -11,6 +11,6 @@ mod suspects;
 
 pub use files::DataFile;
 pub(crate) use files::{DataFiles, STEP_BYTES};
-pub use ledger::{Damage, REPAIRS_MAX, Restart};
+pub use ledger::{Damage, DirectoryFault, REPAIRS_MAX, Restart};
 pub use remedy::Remedy;
 pub(crate) use remedy::Use;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::download::Download;
 use crate::damage::{Damage, DataFile, Remedy};
 use crate::open::Store;
-use beanpole_system::offload;
 
 impl Store {
     /// The damage that this member knows of; `None` without a data directory.
@@ -26,24 +25,19 @@ impl Store {
 
     /// Has the log verified in the background, and returns its files.
     pub fn verify_log(&self) -> Vec<DataFile> {
-        self.suspect_segments(self.log.wal.iter().flat_map(|wal| wal.segments().numbers()))
-    }
-
-    /// Whether the log is known to be damaged, or has just lost a file. The next start would then fail.
-    pub async fn is_log_damaged(&self) -> bool {
-        let Some((damage, wal)) = self.damage().zip(self.log.wal.as_ref()) else { return false };
-        let segments = wal.segments();
-        let suspects = offload::blocking(move || segments.suspects()).await;
-        damage.verify(&self.suspect_segments(suspects)).await;
-        damage.damaged().keys().any(|file| file.is_segment())
-    }
-
-    fn suspect_segments(&self, numbers: impl IntoIterator<Item = u64>) -> Vec<DataFile> {
-        let files = Vec::from_iter(numbers.into_iter().map(DataFile::Segment));
+        let numbers = self.log.wal.iter().flat_map(|wal| wal.segments().numbers());
+        let files = Vec::from_iter(numbers.map(DataFile::Segment));
         if let Some(damage) = self.damage() {
             files.iter().for_each(|file| damage.suspects.add(*file));
         }
         files
+    }
+
+    /// Looks now for lost files that the next start needs. They are then written again, or known as [`Self::damage`].
+    pub async fn examine(&self) {
+        if let Some(files) = &self.files {
+            files.scrubber.examine().await;
+        }
     }
 
     /// Prepares the download of a copy. Until the result is dropped, the log that continues the copy is kept, unless

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::hard::{self, Hard};
+use super::hard::Hard;
 use super::reader::{Scanner, lost_record};
 use super::record::Kind;
 use super::segment::{self, HEAD_BYTES, Head};
@@ -39,7 +39,7 @@ impl Segments {
         self.0.index.lock().segment_lengths().into_iter().map(|(number, _)| number).collect()
     }
 
-    /// Those whose files are deleted or cut short, and the newest one if the file `hard` is deleted or empty. They may
+    /// Those whose files are deleted or cut short, and the newest one if the file `hard` is deleted or damaged. They may
     /// also have just been purged. Blocks.
     pub fn suspects(&self) -> Vec<u64> {
         let segments = self.0.index.lock().segment_lengths();
@@ -47,7 +47,8 @@ impl Segments {
         let is_lost = |name: &str, bytes: u64| self.0.is_lost(&self.0.dir.join(name), bytes);
         let lost =
             segments.iter().filter(|(number, bytes)| is_lost(&segment::name(*number), *bytes));
-        lost.map(|(number, _)| *number).chain(newest.filter(|_| is_lost(hard::NAME, 1))).collect()
+        let is_manifest_lost = self.verify_manifest().is_err_and(|error| error.is_loss());
+        lost.map(|(number, _)| *number).chain(newest.filter(|_| is_manifest_lost)).collect()
     }
 
     /// Verifies the file `hard`, without which no segment can be read. Blocks.

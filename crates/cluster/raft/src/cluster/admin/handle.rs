@@ -63,6 +63,11 @@ impl Administration {
         Box::pin(self.cluster.examine_all())
     }
 
+    /// Looks now for lost files in this member's data directory. It waits for the disk.
+    pub fn examine_files(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.cluster.store.examine())
+    }
+
     /// What this member knows about its log, its files and its quorum.
     pub fn health(&self) -> MemberHealth {
         self.cluster.health()

@@ -28,7 +28,7 @@ const SLOW_PAUSE: Duration = Duration::from_secs(5);
 /// The least time between two leadership transfers. A successor with a slow disk hands the leadership back.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(60);
 
-/// The longest that a shutdown waits to learn whether the log is damaged, and then for its repair.
+/// The longest that a shutdown waits to learn whether a file is lost, and then for its repair.
 const LOG_CHECK_WAIT: Duration = Duration::from_millis(250);
 const LOG_REPAIR_WAIT: Duration = Duration::from_secs(20);
 
@@ -197,19 +197,23 @@ impl Cluster {
         repair_state::problems(self.member(), setup, damage, self.repair.obstacle.lock().as_ref())
     }
 
-    /// Lets a shutdown wait until checkpoints have replaced a damaged log, because only the memory has its jobs.
+    /// Lets a shutdown wait until checkpoints have replaced damaged files, because only the memory may have their jobs.
     pub(crate) async fn finish_repair_of_log(&self) {
-        if timeout(LOG_CHECK_WAIT, self.store.is_log_damaged()).await != Ok(true) {
+        // The disk may hang.
+        drop(timeout(LOG_CHECK_WAIT, self.store.examine()).await);
+        let is_unsaved = || self.store.remedy() == Some(Remedy::Checkpoint);
+        if !is_unsaved() {
             return;
         }
-        tracing::warn!(target: "beanpole", "the log is damaged: saving the jobs before the shutdown");
+        tracing::warn!(target: "beanpole", "a file is damaged: saving the jobs before the shutdown");
         let repaired = async {
-            while self.store.is_log_damaged().await {
+            while is_unsaved() {
                 sleep(RETRY_PAUSE).await;
+                self.store.examine().await;
             }
         };
         if timeout(LOG_REPAIR_WAIT, repaired).await.is_err() {
-            tracing::error!(target: "beanpole", "the log is still damaged, so the next start may fail. See docs/DAMAGE.md");
+            tracing::error!(target: "beanpole", "a file is still damaged, so the next start may fail. See docs/DAMAGE.md");
         }
     }
 

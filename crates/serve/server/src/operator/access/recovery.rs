@@ -37,7 +37,7 @@ impl Operator {
             tracing::error!("this backup will lack the cluster's keys: {error}");
             None
         });
-        let needs_files = self.setup == Setup::Created && self.keyring.is_some();
+        let needs_files = self.setup != Setup::Manual && self.keyring.is_some();
         self.survey.lock().lacks_key_files = needs_files && files.is_none();
         let addresses = match files {
             Some(_) => self.member_addresses().await.into_iter().map(|it| it.address).collect(),
@@ -55,11 +55,15 @@ impl Operator {
         reply
     }
 
-    /// Ends that problem if the files are back.
+    /// Begins or ends that problem.
     pub(in crate::operator) async fn look_for_key_files(&self) {
-        let were_missing = self.survey.lock().lacks_key_files;
-        if were_missing && matches!(self.key_files().await, Ok(Some(_))) {
-            self.survey.lock().lacks_key_files = false;
+        let Some(keyring) = self.keyring.as_ref().filter(|_| self.setup != Setup::Manual) else {
+            return;
+        };
+        // A rotation may replace the files while they are being read.
+        if keyring.state().pending.is_none() {
+            let are_intact = matches!(self.key_files().await, Ok(Some(_)));
+            self.survey.lock().lacks_key_files = !are_intact;
         }
     }
 

@@ -1,0 +1,158 @@
+//! Whatever a start needs is verified while the server runs, and is written again or reported.
+
+use std::fs;
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use super::scene::{Scene, Setup, expect_jobs, put_jobs};
+use crate::support::{Client, MEMBER, Machine, PATIENCE, Process, wait_for_log, wait_until};
+
+const STATUS: &str = "cluster status --fail-on problem -b data";
+const JOBS: u64 = 20;
+
+fn start(machine: &Machine) -> Process {
+    machine.serve("--config config -l unix:socket", "ready, listening")
+}
+
+fn client(machine: &Machine) -> Client {
+    Client::unix(&machine.path("socket")).expect("it listens")
+}
+
+/// A single server whose log has been purged, so that it needs its checkpoints.
+fn filled() -> (Machine, Process) {
+    let machine = Machine::new();
+    fs::write(machine.path("config"), "data_dir = 'data'").expect("it is ours");
+    let server = start(&machine);
+    put_jobs(&mut client(&machine), JOBS);
+    for copy in ["first", "second"] {
+        client(&machine).expect("pause-tube default 0", "PAUSED");
+        machine.output(&format!("backup -b data --to {copy}"));
+    }
+    machine.output(STATUS);
+    (machine, server)
+}
+
+fn shell(machine: &Machine, script: &str) {
+    let done = Command::new("sh").args(["-c", script]).current_dir(machine.path("")).status();
+    assert!(done.expect("sh exists").success(), "{script}");
+}
+
+fn stop(mut server: Process) {
+    server.signal(Signal::TERM).expect("it runs");
+    assert!(server.wait_for_end(PATIENCE).expect("it exits").success());
+}
+
+#[track_caller]
+fn expect_refusal(machine: &Machine, line: &str, words: &str) {
+    let ended = machine.run(line);
+    assert!(ended.code == Some(1) && ended.stdout.contains(words), "{line}: {ended:?}");
+}
+
+#[test]
+fn a_server_whose_status_says_ok_starts_again_with_its_jobs() {
+    for fault in [
+        "rm data/identity",
+        "echo garbage > data/identity",
+        "head -c 8192 /dev/zero 1<> data/wal/hard",
+        "rm -r data/checkpoints",
+        "truncate -s 100 data/checkpoints/checkpoint-*",
+    ] {
+        let (machine, mut server) = filled();
+        shell(&machine, fault);
+        wait_until(fault, PATIENCE, || machine.run(STATUS).code == Some(0));
+        server.kill();
+        let _server = start(&machine);
+        expect_jobs(&mut client(&machine), JOBS);
+    }
+}
+
+#[test]
+fn a_stop_saves_the_jobs_into_an_emptied_or_new_directory() {
+    for fault in ["rm -r data/*", "rm -r data && mkdir data", "rm data/checkpoints/*"] {
+        let (machine, server) = filled();
+        shell(&machine, fault);
+        stop(server);
+        let _server = start(&machine);
+        expect_jobs(&mut client(&machine), JOBS);
+    }
+}
+
+#[test]
+fn a_deleted_directory_is_noticed_without_a_request() {
+    let (machine, server) = filled();
+    shell(&machine, "rm -r data");
+    wait_for_log(|| machine.log(), "its data directory data was deleted");
+    assert!(!machine.path("data").exists());
+    shell(&machine, "mkdir data");
+    wait_for_log(|| machine.log(), "has been written again");
+    assert_eq!(machine.run("-b data -l unix:other").code, Some(10), "it is locked again");
+    stop(server);
+    let _server = start(&machine);
+    expect_jobs(&mut client(&machine), JOBS);
+}
+
+#[test]
+fn a_moved_directory_is_a_problem_and_no_queue_is_written_in_its_place() {
+    let (machine, _server) = filled();
+    shell(&machine, "mv data moved && mkdir data");
+    expect_refusal(&machine, &STATUS.replace("data", "moved"), "was moved or unmounted");
+    shell(
+        &machine,
+        "! test -e data/identity -o -e data/checkpoints && rm -r data && mv moved data",
+    );
+    machine.output(STATUS);
+}
+
+#[test]
+fn a_configuration_that_would_not_open_the_queue_is_a_problem() {
+    let (machine, _server) = filled();
+    for fault in ["echo 'mistake = 1' >> config", ": > config", "rm config"] {
+        shell(&machine, fault);
+        expect_refusal(&machine, STATUS, "PROBLEM (reload)");
+        shell(&machine, "echo \"data_dir = 'data'\" > config");
+        machine.output(STATUS);
+    }
+}
+
+#[test]
+fn a_member_that_could_not_start_again_cannot_be_stopped() {
+    let scene = Scene::empty(Setup::Created);
+    let (host, check) = (&scene.hosts[1], format!("cluster check {MEMBER}"));
+    for name in ["config.toml", "credentials/secret", "credentials/ca.key"] {
+        wait_until("it can be stopped", PATIENCE, || host.run(&check).code == Some(0));
+        fs::rename(host.data().join(name), host.path("aside")).unwrap();
+        expect_refusal(host, &check, "start again");
+        scene.until_problems(0, "start again", 1);
+        fs::rename(host.path("aside"), host.data().join(name)).unwrap();
+    }
+}
+
+#[test]
+fn a_member_that_has_lost_its_declaration_cannot_be_stopped() {
+    let scene = Scene::empty(Setup::Declared);
+    let (host, check) = (&scene.hosts[0], format!("cluster check {MEMBER}"));
+    wait_until("it can be stopped", PATIENCE, || host.run(&check).code == Some(0));
+    fs::remove_file(host.path("cluster.toml")).unwrap();
+    expect_refusal(host, &check, "start again");
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_changed_secret_is_a_problem_without_a_backup() {
+    for setup in [Setup::Created, Setup::Declared] {
+        let scene = Scene::empty(setup);
+        let path = scene.hosts[1].data().join("credentials/secret");
+        fs::write(path, "0123456789abcdef".repeat(4)).unwrap();
+        scene.until_problems(0, "key-files", 1);
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_repairs_a_deleted_run_file_that_nobody_reads() {
+    let mut scene = Scene::filled(Setup::Declared);
+    fs::remove_file(scene.flip(1)).unwrap();
+    wait_for_log(|| scene.hosts[1].log(), "found a damaged file");
+    scene.expect_whole();
+}
