@@ -33,5 +33,6 @@ mod pipeline_tests;
 mod restore_tests;
 mod scene;
 mod start_tests;
+mod stop_tests;
 mod user_tests;
 mod waiter_tests;
