@@ -59,8 +59,9 @@ use std::process::ExitCode;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 
 use self::error::UsageError;
-use self::exit::{Step, finish_output, print, usage};
+use self::exit::{Step, failed, finish_output, print, usage};
 use beanpole_planted::{self as planted, Bug};
+use beanpole_setup::hide_secret_arguments;
 use beanpole_system::stderr;
 
 /// All commands. A hidden one gets neither a manual page nor completions.
@@ -106,6 +107,15 @@ fn documented() -> clap::Command {
 fn invoke() -> Step {
     let bug = planted::choose(std::env::var_os(planted::VARIABLE).as_deref()).map_err(usage)?;
     let words = order::in_order(std::env::args_os().skip(1).collect(), &Command::tree());
+    // The body of a job must stay as it is, whatever it looks like.
+    if words.first().is_none_or(|command| command != "tube") {
+        hide_secret_arguments().map_err(|error| {
+            failed(format!(
+                "cannot take the secret out of the process list: {error}. Pass a file that contains it, or - for \
+                 standard input"
+            ))
+        })?;
+    }
     let help = match Command::read(&words) {
         Some(Ok((command, typed))) => {
             pasting::define_commands(Command::tree);

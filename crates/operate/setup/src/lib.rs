@@ -16,6 +16,7 @@ mod directory_lock;
 mod enrolment;
 mod error;
 mod files;
+mod hidden_arguments;
 mod host;
 mod layout;
 mod member_list;
@@ -35,6 +36,7 @@ pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
 pub use error::SetupError;
 pub use files::{check_new_dir, create_dir, replace_private, state_dir};
+pub use hidden_arguments::hide_secret_arguments;
 #[cfg(any(test, feature = "model"))]
 pub use host::model;
 pub use host::{Applied, Choices, HostLock, Keys, Plan};

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::SetupError;
 use super::files::find_text;
+use super::hidden_arguments::revealed;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Invitation, Reply, Request};
 use beanpole_system::random;
@@ -158,6 +159,9 @@ impl NewInvitation {
 
 /// The text of an argument that is a secret itself, names a file with it, or is `-` for standard input.
 fn read_argument(argument: &str, is_literal: bool) -> Option<String> {
+    if let Some(typed) = revealed(argument) {
+        return Some(typed);
+    }
     match argument {
         "-" => {
             let mut bytes = Vec::new();
