@@ -1,5 +1,6 @@
 //! What `cluster create` and `join` share: they write the files of a member, and start its server.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -145,7 +146,8 @@ pub(super) fn start(
 
 /// Waits for the first member of a cluster, and prints the recovery key and the command for the other members. With
 /// `json`, they are added to that object. A command that `is_start` of the server prints them only until another
-/// member has joined, because a supervisor repeats it and logs its output.
+/// member has joined, because a supervisor repeats it. Without a unit, its output is the server's log, so it
+/// prints them only to a terminal.
 pub(super) fn invite_members(
     layout: &Layout,
     is_start: bool,
@@ -163,6 +165,17 @@ pub(super) fn invite_members(
         let text = "The cluster is running, but a key rotation is unfinished. Run `beanpole cluster rotate`, which \
                     prints the recovery key, and then `beanpole cluster invite` for each other member.";
         conclude(text, json);
+        return Ok(());
+    }
+    let is_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
+    if is_start && !layout.is_service && json.is_none() && !is_terminal {
+        block_on(establish(layout))?;
+        say_now(&format!(
+            "The cluster is running, with the configuration {}.\nRun `beanpole cluster recovery-key`, and store that key \
+             apart from the cluster and its backups. Run `beanpole cluster invite` for each other member. This output is \
+             not a terminal, so it has no secrets.",
+            layout.config.display()
+        ));
         return Ok(());
     }
     let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);

@@ -12,7 +12,11 @@ use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
     let (lost, mut server) = Machine::created("");
     let (mut app, operator, key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
-    assert!(lost.log().contains(&key), "`create` prints it");
+    let token = |host: &Machine| {
+        let created = host.json(&host.on_loopback("cluster create"));
+        created["token"].as_str().unwrap().split('@').next().unwrap().to_owned()
+    };
+    let old_token = token(&lost);
     app.put();
     operator.output("backup --to remote --profile default");
     let old_id = status(&lost)["cluster"].clone();
@@ -24,10 +28,7 @@ fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
     let line = format!("restore --from {} --recovery-key key", operator.path("remote").display());
     let _first = first.serve(&first.on_loopback(&line), FOUNDED);
     let _second = second.join(&first, "");
-    let token = |host: &Machine| {
-        host.log().split_once(FOUNDED).unwrap().1.split('@').next().unwrap().to_owned()
-    };
-    assert_ne!(token(&first), token(&lost));
+    assert_ne!(token(&first), old_token);
 
     app.put();
     let seen = remote_status(&operator);

@@ -46,7 +46,7 @@ fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
             .start(&format!("join {options} --address {} --foreground", NAMES[index]), JOINED)
     };
     let first = queues[0].start("cluster create --address queue-1 --foreground", CREATED);
-    let token = printed_token(&queues[0]);
+    let token = queues[0].invite("--uses 2");
     let mut servers = vec![first, join(1, &token), join(2, &token)];
     let line = format!("agent --join {} --foreground", queues[1].invite(AGENT));
     let mut agent = app.start(&line, AGENT_READY);

@@ -9,6 +9,7 @@ mod read_only_tests;
 mod revocation_tests;
 mod rotation_tests;
 mod scene;
+mod secret_tests;
 mod settings_tests;
 mod start_tests;
 mod token_tests;

@@ -24,11 +24,13 @@ const PUT_INTERVAL: Duration = Duration::from_millis(20);
 /// The worker needs two commits per job, so on a slow machine it would fall ever further behind the producer.
 const BACKLOG_MAX: u64 = 10;
 
-/// The join token that `cluster create` has printed.
+/// The join token that `cluster create` prints when it is repeated beside its server.
 pub(super) fn printed_token(machine: &Machine) -> String {
-    let log = machine.log();
-    let command =
-        log.lines().find_map(|line| line.strip_prefix("beanpole join ")).expect("it was printed");
+    let printed = machine.output(&machine.on_loopback("cluster create"));
+    let command = printed
+        .lines()
+        .find_map(|line| line.strip_prefix("beanpole join "))
+        .expect("it was printed");
     command.split(' ').next().expect("a token").trim_matches('\'').to_owned()
 }
 

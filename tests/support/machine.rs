@@ -19,7 +19,7 @@ use super::{Ended, Process, Target, run_to_end, wait_for_log};
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
 
 /// What the first member of a cluster, and a member that has joined, print when they are ready.
-pub(crate) const CREATED: &str = " --address HOST\n";
+pub(crate) const CREATED: &str = "so it has no secrets.\n";
 pub(crate) const JOINED: &str = "This host is member ";
 
 /// Names the member of a [`Machine`], and not one that is installed on this host.
