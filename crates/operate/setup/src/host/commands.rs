@@ -12,16 +12,18 @@ use super::state::{HostState, Queue};
 use crate::cluster::Cluster;
 use crate::configuration::{CA, MemberAddress, TOKENS};
 use crate::error::SetupError;
-use crate::files::find_text;
+use crate::files::{Directory, find_text};
 use crate::layout::Layout;
 use crate::retries::Patience;
 use crate::token::JoinToken;
 use crate::trust::Lineage;
 use beanpole_admin::membership::is_conclusive;
 use beanpole_declared::Fate;
-use beanpole_protocol::admin::{ClusterStatus, Reply, SealedKeys};
+use beanpole_protocol::admin::{ClusterStatus, Reply, SealedKeys, Setup};
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::disk::RealDisk;
 use beanpole_tls::KeyFiles;
+use beanpole_wal::identity;
 
 /// The flags of the commands. Each uses its own.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +54,8 @@ pub struct Plan {
     unsealed: Option<KeyFiles>,
     /// The host whose credentials a new directory gets.
     source: Option<Layout>,
+    /// The queue comes from a cluster that could tolerate a failure.
+    was_redundant: bool,
     /// The address of a member of the backup's cluster that is running without a quorum.
     pub survivor: Option<String>,
 }
@@ -256,6 +260,12 @@ impl HostLock {
 
     /// Takes the steps of a plan. Only a new certificate needs `certificate_seconds`.
     pub fn carry_out(&self, plan: &Plan, certificate_seconds: u32) -> Result<Applied, SetupError> {
+        if plan.was_redundant {
+            // The new queue is in the draft, unless it is a copy. A repeated command has none.
+            let copy = plan.source.as_ref().map(|_| self.layout.data_dir.clone());
+            let dir = copy.or_else(|| plan.needs_queue().then(|| self.draft()));
+            dir.into_iter().try_for_each(note_redundancy)?;
+        }
         let source = plan.source.as_ref().map(Layout::credentials);
         let mut material = Material::of_backup(plan.unsealed.as_ref());
         // The backup's file would bring back the lines that have been deleted since.
@@ -294,6 +304,13 @@ async fn decide(
         offered.neighbors = Some(neighbors::find(own.as_ref(), known).await);
     }
     let decision = plan(intent, state, &offered).map_err(|it| it.explain(layout))?;
+    let former_members = match intent {
+        Intent::Recover { .. } | Intent::Copy => members(&layout.data_dir).len(),
+        Intent::Restore(Restore { is_trial: false, is_declared: false, .. }) => {
+            offered.backup.as_ref().map_or(0, |it| it.addresses.len())
+        }
+        _ => 0,
+    };
     let answers = offered.neighbors.into_iter().flat_map(|it| it.answers);
     let mut survivors = answers.filter(|it| {
         !it.has_quorum && offered.backup.as_ref().is_some_and(|backup| backup.cluster == it.cluster)
@@ -302,8 +319,17 @@ async fn decide(
         decision,
         unsealed: None,
         source: None,
+        was_redundant: former_members >= Setup::REDUNDANT_VOTERS_MIN,
         survivor: survivors.next().map(|it| it.address),
     })
+}
+
+/// Lets the new cluster in `dir` tell its lost members from a single server that is meant to be alone.
+fn note_redundancy(dir: PathBuf) -> Result<(), SetupError> {
+    let Ok(Some(identity)) = identity::read(&RealDisk, &dir) else { return Ok(()) };
+    let notes = [(Setup::WAS_REDUNDANT.to_owned(), (0, "yes".to_owned()))].into();
+    let cluster = format!("{:032x}", identity.owner.cluster);
+    Directory(dir).write(Setup::NOTES_FILE, &Setup::notes_text(&cluster, &notes))
 }
 
 /// Makes the refusals of a declared start, whether or not the member is running. It changes nothing.
