@@ -124,6 +124,9 @@ fn a_member_that_an_agent_depends_on_fails_the_check_and_delays_its_stop() {
     scene.terminate(0);
     scene.until_logged(0, reason);
     drop(agent);
+    scene.until_logged(0, "all other members are draining");
+    scene.kill(1);
+    scene.start(1);
     assert_eq!(scene.end_within(0, PATIENCE), Some(0));
 }
 

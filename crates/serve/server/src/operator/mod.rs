@@ -33,7 +33,7 @@ use super::context::ServerContext;
 use crate::settings::Settings;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::{
-    Administrator, Barrier, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
+    Administrator, AdviceKind, Barrier, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
 };
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
@@ -164,6 +164,7 @@ impl Operator {
             Request::Confirm => {
                 Reply::Confirmation { is_current: self.is_current_within(CONFIRM_LIMIT).await }
             }
+            Request::Check => self.check().await,
             Request::DependentAgents => Reply::Agents(self.dependent_agents().await),
             Request::Setup(request) => self.setup_request(request).await,
             Request::Refusals => self.refusals(visible),
@@ -193,6 +194,26 @@ impl Operator {
             Request::Schedules => self.schedules(visible).await,
             other => self.answer_change(other).await?,
         })
+    }
+
+    /// Adds drain mode to the check of the quorum.
+    async fn check(&self) -> Reply {
+        let reply = self.member.administer(Request::Check).await;
+        let accepts_puts = |it: &Findings| !it.risks.contains_key(AdviceKind::Draining.name());
+        let findings = self.member.known_findings();
+        let accepting = findings.iter().filter(|(_, it)| accepts_puts(it)).map(|(id, _)| *id);
+        // Without the findings of a quorum of others, as just after a start, an unknown member may accept puts.
+        let is_last =
+            findings.len() > self.member.voters().len() / 2 + 1 && accepting.eq([self.member.id()]);
+        // Connected agents depend on this member then, and the caller's next request names them.
+        let is_needed = is_last && self.connected_agents().count == 0;
+        match reply {
+            Reply::Check { can_stop: true, .. } if is_needed => {
+                let reason = "all other members are draining, so they would refuse all puts";
+                Reply::Check { can_stop: false, reason: reason.to_owned() }
+            }
+            other => other,
+        }
     }
 
     /// Never completes.

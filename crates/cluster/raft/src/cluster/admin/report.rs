@@ -12,10 +12,9 @@ use beanpole_datadir::{CheckpointMade, Start};
 
 use beanpole_coordination::roster::Members;
 use beanpole_protocol::admin::{
-    AdviceKind, AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus,
-    LimitStatus, LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus,
-    PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus,
-    StartStatus,
+    AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
+    LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY,
+    PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
 use beanpole_queue::{Counters, Level, Limits};
 use beanpole_system::clock::since_boot;
@@ -259,10 +258,6 @@ impl Cluster {
             if can_stop && let Some(reason) = self.why_puts_need_this_member(&status) {
                 return Reply::Check { can_stop: false, reason };
             }
-            if can_stop && self.is_last_to_accept_puts(&status) {
-                let reason = "all other members are draining, so they would refuse all puts";
-                return Reply::Check { can_stop: false, reason: reason.to_owned() };
-            }
             if can_stop {
                 return self.check_remaining_links(&status, reason).await;
             }
@@ -284,18 +279,6 @@ impl Cluster {
             && !Votes::without(status, &full_or_this).is_quorum();
         let member = full.first().filter(|_| is_needed)?;
         Some(format!("the disk of member {member} is full, so the others would refuse all puts"))
-    }
-
-    /// If this member drains too, its stop changes nothing for producers.
-    fn is_last_to_accept_puts(&self, status: &ClusterStatus) -> bool {
-        let findings = self.all_known_findings();
-        let drains = |member: &u64| {
-            findings
-                .get(member)
-                .is_some_and(|it| it.risks.contains_key(AdviceKind::Draining.name()))
-        };
-        let up = status.members.iter().filter(|it| could_carry_on(it)).map(|it| it.id);
-        up.filter(|member| !drains(member)).eq([self.member()])
     }
 
     /// The second half of [`Self::check`]. Enough voters remain, as `reason` says, but they must
