@@ -4,13 +4,84 @@
 
 readonly PROGRAM=/usr/bin/beanpole CONFIG=/etc/beanpole/config.toml DECLARATION=/etc/beanpole/cluster.toml
 
-# Fails with a warning if the unit is running, and would stay down after a restart.
+# Fails with a warning if the unit is running, and a restart would lose jobs or clients.
 may_restart() {
-    if systemctl --quiet is-active "$1" && can_check "$1" && ! accepts_settings "$1" 2>/dev/null; then
-        echo "warning: $1 still runs the previous program, because the new one would not start with its settings." \
-            "See \`journalctl -u beanpole-check\`, correct them, and run \`systemctl restart $1\`." >&2
-        return 1
+    systemctl --quiet is-active "$1" || return 0
+    if can_check "$1" && ! accepts_settings "$1" 2>/dev/null; then
+        spare "$1" "the new one would not start with its settings." \
+            "See \`journalctl -u beanpole-check\`, correct them, and run \`systemctl restart $1\`."
+        return
     fi
+    case $1 in beanpole.service | beanpole-beanstalkd.service) ;; *) return 0 ;; esac
+    pid=$(property MainPID "$1")
+    settings=$(settings_of_process "$pid" 2>/dev/null) || return 0
+    if ! has_data_directory "$pid" && [ "$(jobs_in_memory "$settings")" != 0 ]; then
+        spare "$1" "its jobs are only in memory. $(steps_to_save_jobs "$settings")
+    systemctl restart $1"
+    elif would_shut_out_clients "$settings"; then
+        spare "$1" "the new one would admit only clients on this host. Put \`listen = \"0.0.0.0\"\` or a narrower" \
+            "address at the top of $CONFIG, and run \`systemctl restart $1\`."
+    fi
+}
+
+spare() {
+    spared=$1
+    shift
+    printf '%s\n' "warning: $spared still runs the previous program, because $*" >&2
+    return 1
+}
+
+# Prints what the installed program makes of the flags and the variables of a running server.
+settings_of_process() {
+    {
+        tr '\0' '\n' <"/proc/$1/environ" | sed -n '/^BEANPOLE_/p'
+        printf '%s\n' $PROGRAM --check-config
+        tr '\0' '\n' <"/proc/$1/cmdline" | sed 1d
+    } | tr '\n' '\0' | xargs -0 env
+}
+
+# Prints one setting from the output of `beanpole --check-config`.
+setting() {
+    printf '%s\n' "$2" | sed -n -e '/^\[/q' -e "s/^$1 = \"\([^\"]*\)\".*/\1/p" -e "s/^$1 = \([0-9]*\) .*/\1/p"
+}
+
+has_data_directory() {
+    find "/proc/$1/fd" -type l -exec readlink {} \; 2>/dev/null | grep -qE '/lock( \(deleted\))?$'
+}
+
+client_address() {
+    host=$(setting listen "$1") port=$(setting port "$1")
+    case $host in
+    unix:*) echo "$host" ;;
+    0.0.0.0) echo "127.0.0.1:$port" ;;
+    :: | '[::]') echo "[::1]:$port" ;;
+    [!\[]*:* | :*) echo "[$host]:$port" ;;
+    *) echo "$host:$port" ;;
+    esac
+}
+
+# Prints how many jobs the server with these settings has only in memory. Prints nothing if it does not tell.
+jobs_in_memory() {
+    $PROGRAM top --once --json "$(client_address "$1")" 2>/dev/null | sed 's/.*"server":{\([^}]*\)}.*/\1/' | tr , '\n' | awk -F : '
+        /^"current-jobs-(ready|reserved|delayed|buried)"/ { jobs += $2 }
+        /^"binlog-current-index"/ { print_it = 1; has_binlog = $2 > 0 }
+        END { if (print_it) print has_binlog ? 0 : jobs }'
+}
+
+steps_to_save_jobs() {
+    cat <<END
+To save them, stop your producers and workers, and run these commands:
+    systemd-run --unit keep --uid beanpole beanpole -p 0 -z $(setting job_size_max "$1") -b /var/lib/beanpole
+    timeout 60 sh -c 'until beanpole health --ready -b /var/lib/beanpole; do sleep 1; done'
+    beanpole move --from $(client_address "$1") -b /var/lib/beanpole
+    systemctl stop keep
+END
+}
+
+# Whether a server listens on all interfaces, although nothing asks for that.
+would_shut_out_clients() {
+    printf '%s\n' "$1" | sed '/^\[/q' | grep -q '^listen = .*# default$' &&
+        grep -q ": 00000000:$(printf %04X "$(setting port "$1")") 00000000:0000 0A " /proc/net/tcp
 }
 
 # Restarts or starts the units of a Debian package that are running or enabled.

@@ -53,6 +53,7 @@ pub use tls::tls_of_agent;
 pub use word::shell_word;
 
 use beanpole_server::Address;
+use beanpole_setup::Layout;
 use beanpole_system::memory::Machine;
 
 /// The checked settings of all sources.
@@ -94,7 +95,9 @@ impl Loaded {
             layer.check_alternatives(&"the environment")?;
         }
         let overridden = warnings::of_data_dir(flags, &of_variables, &of_file);
-        let said = Layer::of_flags(flags).over(of_variables).over(of_file).over(preset);
+        let said = Layer::of_flags(flags).over(of_variables).over(of_file);
+        let has_named_dir = said.get("data_dir").is_some();
+        let said = said.over(preset);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
 
@@ -106,6 +109,13 @@ impl Loaded {
         }
         // The merged value is text, and replaces what is not UTF-8.
         settings.data_dir = flags.data_dir.clone().or(default_dir).or(settings.data_dir);
+        let is_member_dir = |dir: &&PathBuf| Layout::has_credentials(dir);
+        if let Some(dir) = settings.data_dir.as_ref().filter(is_member_dir)
+            && !has_named_dir
+            && settings.cluster.is_none()
+        {
+            return Err(ConfigError::LostMember(dir.clone()));
+        }
         let machine = Machine::read();
         let mut config =
             Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;

@@ -204,6 +204,16 @@ fn jobs_are_only_in_memory_if_the_source_with_priority_asks_for_that() {
 }
 
 #[test]
+fn a_default_does_not_open_the_queue_of_a_member() {
+    let file = Scratch::new("");
+    fs::create_dir(file.path().join("credentials")).unwrap();
+    let dir = file.path().to_str().unwrap();
+    let error = file.load("", &[("BEANPOLE_DEFAULT_DATA_DIR", dir)]).unwrap_err();
+    assert!(matches!(error, ConfigError::LostMember(_)), "{error}");
+    assert!(file.load("", &[("BEANPOLE_DATA_DIR", dir)]).is_ok());
+}
+
+#[test]
 fn the_default_address_of_an_image_yields_to_a_file() {
     for (file, host) in [("", "0.0.0.0"), ("listen = '127.0.0.2'", "127.0.0.2")] {
         let loaded = Scratch::new(file).load("", &[("BEANPOLE_DEFAULT_LISTEN", "0.0.0.0")]);
