@@ -146,8 +146,7 @@ fn the_invitation_of_a_fleet_counts_as_a_token_and_its_hash_is_not_logged() {
     member.invite("--agent web --fleet --allow put=*");
     let log = wait_for_log(|| member.log(), "invite-fleet");
     assert!(!log.contains("sha256:"), "{log}");
-    // The other one is the invitation that `cluster create` has printed.
-    wait_until("both invitations count", PATIENCE, || used() == Some(2.0));
+    wait_until("the invitation counts", PATIENCE, || used() == Some(1.0));
 }
 
 #[test]

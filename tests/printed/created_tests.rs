@@ -105,6 +105,7 @@ fn pasted_commands_add_replace_and_recover_the_members_of_a_created_cluster() {
 
     join(&Machine::new(), &invited()).kill();
     let removed = terminal.run(&terminal.fix(LOCAL, "beanpole cluster remove"));
+    terminal.paste(&terminal.fix(REMOTE, "beanpole cluster dismiss no-redundancy"), &[]);
     terminal.expect_gone("PROBLEM");
     assert_eq!(terminal.queue(LOCAL), before);
     terminal.paste(&rotation(&removed), &["tokens"]);
