@@ -70,8 +70,7 @@ fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
     load.finish();
     assert_eq!(agent.ended(), None);
     let secret = token.split(['-', '@']).nth(4).unwrap();
-    assert_eq!(queues[0].log().matches(secret).count(), 1, "it is printed, and never logged");
-    assert!(!queues[1].log().contains(secret));
+    assert!(queues.iter().all(|it| !it.log().contains(secret)));
 
     // The agent remembers members that its join token did not name.
     agent.kill();

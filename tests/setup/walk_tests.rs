@@ -169,6 +169,8 @@ fn real_commands_leave_what_the_planner_predicts() {
     let seed = number_from_environment("BEANPOLE_SEED").unwrap_or(1);
     let rounds = number_from_environment("BEANPOLE_ROUNDS").unwrap_or(200);
     let host = Machine::with_variables(&[("BEANPOLE_SEGMENT_SIZE_MAX", "1M")]);
+    // The model runs in this process, for which that is not the state directory.
+    fs::create_dir(host.path("beanpole")).unwrap();
     let (mut walk, mut last) =
         (Walk { host, healthy, lost, random: Random::new(seed), history: Vec::new() }, None);
     for _ in 0..rounds {
