@@ -1,13 +1,14 @@
 //! "No problem" means that puts are accepted, that jobs get done, and that a failure is still tolerated.
 
 use std::fs;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::scene::{Scene, listed};
-use crate::support::{CREATED, Client, MEMBER, Machine, PATIENCE, wait_until};
+use crate::support::{CREATED, Client, MEMBER, Machine, PATIENCE, left_out, wait_until};
 
 const CHECK: &str = "cluster status --fail-on problem";
 
@@ -166,4 +167,28 @@ fn a_cluster_that_is_recovered_or_restored_to_one_member_is_a_problem_until_it_h
     });
     first.output("cluster remove 3");
     assert!(!is_lost(first));
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_compaction_that_keeps_failing_is_a_problem_until_one_succeeds() {
+    let (member, _server) = Machine::created("--memory 96M");
+    let mut client = client(&member);
+    (0..1500).for_each(|_| _ = client.put("0 0 60", &[0; 60_000]).unwrap());
+    let chattr = |flag| Command::new("chattr").arg(flag).arg(member.data().join("runs")).status();
+    if !chattr("+i").is_ok_and(|it| it.success()) {
+        return left_out("a failing compaction: chattr cannot make a directory immutable");
+    }
+    for id in (1..=1500).filter(|id| id % 10 != 0) {
+        client.expect(&format!("delete {id}"), "DELETED");
+    }
+    let is_listed = || member.run(CHECK).stdout.contains("cannot write a compacted run file");
+    // The directory must become writable again in any case, or nobody could remove it.
+    let was_listed = (0..60).any(|_| {
+        sleep(Duration::from_secs(1));
+        is_listed()
+    });
+    chattr("-i").unwrap();
+    assert!(was_listed, "{}", member.log());
+    wait_until("the problem has ended", 3 * PATIENCE, || !is_listed());
 }

@@ -26,6 +26,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(1);
 const COMPACTION_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// Compaction is reported when its pause has grown to this, which takes three failures in a row.
+const REPORTED_PAUSE: Duration = Duration::from_secs(4);
+
 /// A failed write is retried at once, so its cause is gone if none has failed for this long.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(3);
 
@@ -113,7 +116,7 @@ impl Compaction {
                 Some(error) => *state.run_failure.lock() = Some((Chain(error).to_string(), now)),
                 None => _ = state.run_failure.lock().take_if(|(_, at)| now > *at + FAILURE_AGE_MAX),
             }
-            self.scheduler.advance(set, &self.cold, now);
+            self.scheduler.advance(set, &self.cold, state, now);
             !errors.is_empty()
         })
     }
@@ -153,27 +156,37 @@ impl Compaction {
 
 impl Scheduler {
     /// Puts a compacted run in place, and begins the next one if it is due.
-    fn advance(&mut self, set: &mut RunSet, cold: &ColdRuns, now: Duration) {
+    fn advance(&mut self, set: &mut RunSet, cold: &ColdRuns, state: &SharedState, now: Duration) {
         match set.finish_compaction() {
             Ok(false) => {}
             Ok(true) => {
                 reached("run files compacted");
                 self.pause = Duration::ZERO;
+                *state.compaction_failure.lock() = None;
             }
             Err(error) => {
                 cold.suspect(&error);
                 self.failed(now);
                 let pause = self.pause;
+                // A full disk and a damaged file are problems of their own.
+                let is_reported = pause >= REPORTED_PAUSE && !error.is_full() && !error.is_loss();
+                *state.compaction_failure.lock() = is_reported.then(|| Chain(&error).to_string());
                 tracing::warn!(
                     "cannot compact run files, retrying in {pause:?}: {}",
                     Chain(&error)
                 );
             }
         }
-        if now >= self.not_before
-            && let Some(plan) = set.plan_compaction()
-        {
-            set.compact(plan);
+        if now < self.not_before {
+            return;
+        }
+        match set.plan_compaction() {
+            Some(plan) => _ = set.compact(plan),
+            // Workers may have finished the jobs of those files.
+            None if now >= self.not_before + COMPACTION_PAUSE_MAX => {
+                *state.compaction_failure.lock() = None;
+            }
+            None => {}
         }
     }
 

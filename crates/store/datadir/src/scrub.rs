@@ -2,7 +2,7 @@
 //!
 //! Every few seconds, it also checks that the directory, its identity and those files are still there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -58,6 +58,8 @@ pub(crate) struct Scrubber {
     segments: Segments,
     /// The files that the last check has missed. It is locked during a check.
     lost: Arc<Mutex<BTreeSet<DataFile>>>,
+    /// The needed files that could not be read, although nothing shows that they are damaged, with the errors.
+    unverified: Arc<Mutex<BTreeMap<DataFile, String>>>,
 }
 
 /// The progress of the last pass, which a restart continues. These are the contents of the file, by position.
@@ -85,6 +87,7 @@ impl Scrubber {
             listed: context.listed.clone(),
             segments,
             lost: Arc::default(),
+            unverified: Arc::default(),
         }
     }
 
@@ -169,8 +172,11 @@ impl Scrubber {
             Err(error) => errors.push(error),
         }
         let error = errors.into_iter().find(|error| !error.is_shortage());
-        let fault = error.map(|error| DirectoryFault::Unusable(Chain(&error).to_string()));
-        self.damage.set_directory_fault(fault);
+        let unverified = self.unverified.lock().clone();
+        // They are read again until that succeeds, or they are no longer needed.
+        unverified.keys().for_each(|file| self.damage.suspects.add(*file));
+        let why = error.map(|it| Chain(&it).to_string()).or(unverified.into_values().next());
+        self.damage.set_directory_fault(why.map(DirectoryFault::Unusable));
         known.iter().copied().collect()
     }
 
@@ -232,14 +238,29 @@ impl Scrubber {
         // Damage that another reader finds meanwhile may be in a part that this one has passed.
         let was_damaged = self.damage.affects(&[file]);
         let result = self.read(file, pause).await;
-        self.blocking(move |it| match result {
-            Ok(()) => it.damage.forget(|damaged| was_damaged && damaged == file),
+        let known = self.unverified.lock().get(&file).cloned();
+        let record = move |it: &Self| match result {
+            Ok(()) => {
+                it.damage.forget(|damaged| was_damaged && damaged == file);
+                None
+            }
             // It may have been removed meanwhile.
-            Err(_) if !it.needed().contains(&file) => {}
-            Err(error) if error.is_loss() => it.damage.add(file, &error),
-            Err(error) => tracing::warn!("cannot verify a file: {}", Chain(&error)),
-        })
-        .await;
+            Err(_) if !it.needed().contains(&file) => None,
+            Err(error) if error.is_loss() => {
+                it.damage.add(file, &error);
+                None
+            }
+            Err(error) => {
+                if known.is_none() {
+                    tracing::warn!("cannot verify a file: {}", Chain(&error));
+                }
+                if error.is_shortage() { known } else { Some(Chain(&error).to_string()) }
+            }
+        };
+        match self.blocking(record).await {
+            Some(why) => self.unverified.lock().insert(file, why),
+            None => self.unverified.lock().remove(&file),
+        };
     }
 
     async fn read(&self, file: DataFile, pause: Duration) -> Result<(), StorageError> {

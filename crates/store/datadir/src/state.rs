@@ -55,6 +55,7 @@ pub struct SharedState {
     pub(crate) checkpoint_obstacle: Mutex<Option<String>>,
     /// The last error in writing a run file, and its time.
     pub(crate) run_failure: Mutex<Option<(String, Duration)>>,
+    pub(crate) compaction_failure: Mutex<Option<String>>,
     /// Why a snapshot did not fit, and the entry that was applied then.
     pub(crate) snapshot_shortage: Mutex<Option<(String, Option<EntryId>)>>,
     state: Mutex<State>,
@@ -142,6 +143,7 @@ impl SharedState {
             checkpoint_failure: Mutex::default(),
             checkpoint_obstacle: Mutex::default(),
             run_failure: Mutex::default(),
+            compaction_failure: Mutex::default(),
             snapshot_shortage: Mutex::default(),
             state: Mutex::new(state),
             memory,
@@ -164,6 +166,11 @@ impl SharedState {
     /// Why run files cannot be written, unless the reason is a full disk.
     pub fn run_failure(&self) -> Option<String> {
         self.run_failure.lock().clone().map(|(why, _)| why)
+    }
+
+    /// Why the compaction of run files keeps failing, unless the reason is a full disk or a damaged file.
+    pub fn compaction_failure(&self) -> Option<String> {
+        self.compaction_failure.lock().clone()
     }
 
     /// Why a snapshot did not fit on the disk, unless the state has advanced since.

@@ -45,6 +45,8 @@ pub struct MemberHealth {
     pub checkpoint_obstacle: Option<String>,
     /// Why it cannot write a run file.
     pub run_failure: Option<String>,
+    /// Why it cannot compact its run files.
+    pub compaction_failure: Option<String>,
     /// It serves no clients for lack of a quorum.
     pub lacks_quorum: bool,
     /// Why the level keeps it from serving.
@@ -131,6 +133,7 @@ impl Cluster {
             snapshot_shortage: state.snapshot_shortage(),
             checkpoint_obstacle: state.checkpoint_obstacle(),
             run_failure: state.run_failure(),
+            compaction_failure: state.compaction_failure(),
             lacks_quorum: self.phase() == PHASE_NO_MAJORITY,
             floor_obstacle: self.floor_obstacle(),
             rolled_back: others.filter(|it| self.leads() && self.rollbacks.contains(*it)).collect(),

@@ -27,6 +27,7 @@ impl Operator {
         for (why, effect) in [
             (health.checkpoint_obstacle, "a checkpoint, so its log keeps growing"),
             (health.run_failure, "a run file, so its memory fills up"),
+            (health.compaction_failure, "a compacted run file, so its disk fills up"),
         ] {
             let text = why.map(|why| format!("member {member} cannot write {effect}: {why}"));
             problems.extend(text.map(|text| ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX)));
