@@ -7,7 +7,13 @@ use crate::support::{MEMBER, Machine, Process};
 
 /// The secret part of a join token or a recovery key.
 fn secret_of(text: &str) -> &str {
-    text.trim().split('@').next().unwrap().rsplit('-').next().unwrap()
+    text.trim()
+        .split('@')
+        .next()
+        .expect("a split has a part")
+        .rsplit('-')
+        .next()
+        .expect("a split has a part")
 }
 
 fn recovery_key(member: &Machine) -> String {
@@ -16,7 +22,9 @@ fn recovery_key(member: &Machine) -> String {
 
 #[track_caller]
 fn expect_hidden(host: &Machine, process: &Process, text: &str) {
-    let read = |name| fs::read_to_string(format!("/proc/{}/{name}", process.pid())).unwrap();
+    let read = |name| {
+        fs::read_to_string(format!("/proc/{}/{name}", process.pid())).expect("the process runs")
+    };
     let (line, log) = (read("cmdline"), host.log());
     assert!(line.contains("--foreground") && !line.contains(secret_of(text)), "{line}");
     assert_eq!(read("comm"), "beanpole\n");
