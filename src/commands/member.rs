@@ -115,7 +115,7 @@ impl Arguments {
             check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
         if self.check_restart {
-            return check_tokens(&member);
+            return check_tokens(&member).and_then(|()| member.check_keys().map_err(usage));
         }
         if self.check_start {
             return self.check_start(&member, &peers.declaration());
@@ -219,7 +219,9 @@ impl Arguments {
         }
         check_tokens(member)?;
         let is_alone = declaration.peers.len() == 1;
-        member.check(is_alone).map_err(refused).and_then(|()| self.check_conversion(member))
+        member.check(is_alone).map_err(refused)?;
+        member.check_keys().map_err(usage)?;
+        self.check_conversion(member)
     }
 
     /// A created member must not silently lose its settings.

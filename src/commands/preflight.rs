@@ -3,6 +3,7 @@
 //! These are only warnings, because a configuration is often checked before its user and its volume exist.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 use nix::unistd::User;
 
@@ -10,6 +11,7 @@ use super::exit::say;
 use beanpole_config::Config;
 use beanpole_server::Address;
 use beanpole_setup::check_new_dir;
+use beanpole_system::chain::Chain;
 use beanpole_system::disk::RealDisk;
 use beanpole_wal::identity;
 
@@ -22,11 +24,8 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
     if let Some(dir) = &config.server.data_dir {
         if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
             found.push(format!("{} is not a directory", file.display()));
-        } else if matches!(identity::is_there(&RealDisk, dir), Ok(false)) {
-            if config.server.must_exist {
-                found.push(format!("must_exist is set, but {} has no data", dir.display()));
-            }
-            found.extend(check_new_dir(dir).err().map(|error| error.to_string()));
+        } else {
+            found.extend(obstacles_in(dir, config.server.must_exist));
         }
     }
     let listeners = listeners(config, member_listen);
@@ -38,6 +37,23 @@ pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
     for obstacle in found {
         say(&format!("warning: the server would not start on this host: {obstacle}"));
     }
+}
+
+fn obstacles_in(dir: &Path, must_exist: bool) -> Vec<String> {
+    let mut found = Vec::new();
+    let Ok(is_there) = identity::is_there(&RealDisk, dir) else { return found };
+    let opened = match is_there {
+        true => identity::read(&RealDisk, dir).map(drop),
+        false => identity::refuse_foreign_data(&RealDisk, dir),
+    };
+    found.extend(opened.err().map(|error| Chain(&error).to_string()));
+    if !is_there {
+        found.extend(
+            must_exist.then(|| format!("must_exist is set, but {} has no data", dir.display())),
+        );
+        found.extend(check_new_dir(dir).err().map(|error| error.to_string()));
+    }
+    found
 }
 
 /// Those with a host name are left out, so that the check needs no DNS.

@@ -20,7 +20,13 @@ fn expect_only_from(host: &Machine, (risky, safe): (&str, &str), words: &str) {
 fn a_check_names_what_would_fail_or_be_exposed() {
     let host = Machine::with_variables(&[("BEANPOLE_DATA_DIR", "/exported")]);
     fs::write(host.path("file"), "data_dir = '/configured'").unwrap();
+    for file in ["damaged/identity", "lost/wal"] {
+        fs::create_dir(host.path(file).parent().unwrap()).unwrap();
+        fs::write(host.path(file), "x").unwrap();
+    }
     for (common, risky, safe, words) in [
+        ("-b", "damaged", "new", "damaged/identity"),
+        ("-b", "lost", "new", "lost/identity"),
         ("-u", "no-such-user", "root", "the user no-such-user does not exist"),
         ("-b", "file/jobs", "new", "file is not a directory"),
         ("-b", "new/jobs", "new", "new does not exist"),

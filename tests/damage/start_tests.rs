@@ -138,6 +138,23 @@ fn a_member_that_has_lost_its_declaration_cannot_be_stopped() {
 }
 
 #[test]
+fn the_check_before_an_upgrade_fails_without_the_keys_of_a_declared_member() {
+    let scene = Scene::empty(Setup::Declared);
+    let host = &scene.hosts[0];
+    let check = format!(
+        "member --check-start --declaration cluster.toml --address 127.0.0.1:{}",
+        host.port + 90
+    );
+    for (name, damage) in [("secret", "rm"), ("member.key", "echo x >"), ("ca.key", "echo x >")] {
+        host.output(&check);
+        let path = format!("beanpole/member/credentials/{name}");
+        shell(host, &format!("cp {path} saved && {damage} {path}"));
+        assert_eq!(host.run(&check).code, Some(5), "{name}");
+        shell(host, &format!("cp saved {path}"));
+    }
+}
+
+#[test]
 #[ignore = "long: .ci/run damage"]
 fn a_changed_secret_is_a_problem_without_a_backup() {
     for setup in [Setup::Created, Setup::Declared] {

@@ -240,7 +240,7 @@ mod tests {
                 "unknown key Data-Dir at the top level; did you mean data_dir?",
             ),
             (b"[cluster]\nport = 1", 2, "in the table [cluster]; port belongs at the top level"),
-            (b"prot = 1", 1, "expected one of data_dir, must_exist, "),
+            (b"prot = 1", 1, "expected one of data_dir, in_memory, "),
         ];
         for (bytes, line, words) in cases {
             let (at, why) = read(bytes).expect_err(words);

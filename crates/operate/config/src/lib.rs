@@ -103,7 +103,7 @@ impl Loaded {
 
         let mut settings = in_force.settings();
         check_port(flags, &settings)?;
-        let default_dir = default_dir_of(&settings)?;
+        let default_dir = default_dir_of(&settings).map_err(|error| in_force.locate(error))?;
         if let Some(dir) = &default_dir {
             in_force.set("data_dir", dir.to_string_lossy().as_ref().into(), Source::Default);
         }

@@ -25,7 +25,7 @@ const SYNCED: &str = "a cluster fsyncs every write";
 const LATER: &str = "add it to the configuration file once the member is running";
 
 /// The settings that cannot be given, each with the reason.
-const REFUSED: [(&str, &str); 11] = [
+const REFUSED: [(&str, &str); 12] = [
     ("listen", GENERATED),
     ("tls_crl", GENERATED),
     ("tls_listen", GENERATED),
@@ -33,6 +33,7 @@ const REFUSED: [(&str, &str); 11] = [
     ("tls_only", GENERATED),
     ("tls_ca_key", GENERATED),
     ("tokens", GENERATED),
+    ("in_memory", SYNCED),
     ("sync_every", SYNCED),
     ("never_sync", SYNCED),
     ("must_exist", LATER),

@@ -35,7 +35,7 @@ declare_settings! {
         data_dir: Option<PathBuf> = Kind::Path;
 
         /// Keep jobs only in memory: WEAKER, a restart loses all of them (default with -p 0)
-        #[arg(long, overrides_with = "data_dir", help_heading = "Storage")]
+        #[arg(long, help_heading = "Storage")]
         in_memory: bool = Kind::Switch, Typed("false");
 
         /// Refuse to start on an empty data directory

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::configuration::{self, DECLARED_CONFIG, MemberAddress, SECRET};
+use super::configuration::{self, CA, CA_KEY, DECLARED_CONFIG, KEY, MemberAddress, SECRET};
 use super::declared_client::credentials;
 use super::error::{SetupError, cannot};
 use super::files::{create_private_dir, replace_private};
@@ -17,8 +17,7 @@ use beanpole_declared::{
 };
 use beanpole_protocol::admin::{AccessRequest, Request};
 use beanpole_system::disk::{Disk, RealDisk};
-use beanpole_tls::SealingKey;
-use beanpole_tls::Tls;
+use beanpole_tls::{Issuer, SealingKey, Tls};
 use beanpole_wal::identity;
 
 const HEADING: &str =
@@ -57,6 +56,24 @@ impl DeclaredMember {
     /// The directory has a queue without the keys of a cluster, or that of another address.
     pub fn check(&self, is_alone: bool) -> Result<(), SetupError> {
         check_declared(&self.layout, &self.address, is_alone)
+    }
+
+    /// Checks the key files that a start needs and cannot make again. Changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// The member has a queue, and one of them is missing or invalid.
+    pub fn check_keys(&self) -> Result<(), SetupError> {
+        if !self.layout.has_data() {
+            return Ok(());
+        }
+        let keys = self.layout.credentials();
+        keys.read(SECRET)?;
+        let issuer = Issuer::new(keys.read(CA)?, keys.read(CA_KEY)?, Duration::from_secs(60))?;
+        if let Some(key) = keys.find(KEY)? {
+            issuer.member_certificate(std::slice::from_ref(&self.address.host), &key)?;
+        }
+        Ok(())
     }
 
     /// The address with which it has last run, if it has a queue.

@@ -23,7 +23,7 @@ impl Cluster {
 
     /// The directory for the files of the agent or the operator with this name.
     pub fn profile_dir(&self, name: &str) -> PathBuf {
-        self.home.path().join("profiles").join(name)
+        self.home.path().join(format!("profile-{name}"))
     }
 
     /// Runs `cluster invite` with these options on the host of a member, and returns the join token.
