@@ -1,12 +1,15 @@
 //! Whatever a start needs is verified while the server runs, and is written again or reported.
 
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::chown;
 use std::process::Command;
 
 use rustix::process::Signal;
 
 use super::scene::{Scene, Setup, expect_jobs, put_jobs};
-use crate::support::{Client, MEMBER, Machine, PATIENCE, Process, wait_for_log, wait_until};
+use crate::support::{
+    Client, MEMBER, Machine, PATIENCE, Process, left_out, wait_for_log, wait_until,
+};
 
 const STATUS: &str = "cluster status --fail-on problem -b data";
 const JOBS: u64 = 20;
@@ -69,7 +72,8 @@ fn a_server_whose_status_says_ok_starts_again_with_its_jobs() {
 
 #[test]
 fn a_stop_saves_the_jobs_into_an_emptied_or_new_directory() {
-    for fault in ["rm -r data/*", "rm -r data && mkdir data", "rm data/checkpoints/*"] {
+    for fault in ["rm -r data/*", "rm -r data", "rm -r data && mkdir data", "rm data/checkpoints/*"]
+    {
         let (machine, server) = filled();
         shell(&machine, fault);
         stop(server);
@@ -79,17 +83,112 @@ fn a_stop_saves_the_jobs_into_an_emptied_or_new_directory() {
 }
 
 #[test]
-fn a_deleted_directory_is_noticed_without_a_request() {
-    let (machine, server) = filled();
+fn a_deleted_directory_is_written_again_without_a_request() {
+    let (machine, mut server) = filled();
     shell(&machine, "rm -r data");
-    wait_for_log(|| machine.log(), "its data directory data was deleted");
-    assert!(!machine.path("data").exists());
-    shell(&machine, "mkdir data");
-    wait_for_log(|| machine.log(), "has been written again");
+    wait_until("it answers, and is whole", 2 * PATIENCE, || machine.run(STATUS).code == Some(0));
     assert_eq!(machine.run("-b data -l unix:other").code, Some(10), "it is locked again");
+    server.kill();
+    let _server = start(&machine);
+    expect_jobs(&mut client(&machine), JOBS);
+}
+
+#[test]
+fn a_deleted_directory_is_not_created_in_another_parent() {
+    let machine = Machine::new();
+    shell(&machine, "mkdir volume && echo \"data_dir = 'volume/data'\" > config");
+    let server = start(&machine);
+    put_jobs(&mut client(&machine), JOBS);
+    shell(&machine, "rm -r volume && mkdir volume");
+    wait_for_log(|| machine.log(), "its data directory volume/data was deleted");
+    shell(&machine, "! test -e volume/data && mkdir volume/data");
     stop(server);
     let _server = start(&machine);
     expect_jobs(&mut client(&machine), JOBS);
+}
+
+#[test]
+fn the_files_of_another_server_are_reported_and_left_alone() {
+    let (machine, server) = filled();
+    stop(server);
+    shell(&machine, "mv data other");
+    let server = start(&machine);
+    put_jobs(&mut client(&machine), 3);
+    shell(&machine, "rm -r data/* && cp -a other/* data/");
+    wait_until("it answers", PATIENCE, || machine.run(STATUS).code == Some(1));
+    expect_refusal(&machine, STATUS, "files in data were replaced");
+    stop(server);
+    shell(
+        &machine,
+        "for it in identity wal checkpoints; do diff -r other/$it data/$it || exit; done",
+    );
+    let _server = start(&machine);
+    expect_jobs(&mut client(&machine), JOBS);
+}
+
+#[test]
+fn an_older_copy_of_the_log_is_a_problem_until_it_is_moved_away() {
+    for (is_copied_live, fault) in [
+        (false, "rm -r data/wal && cp -a older data/wal"),
+        (true, "rm -r data/wal && cp -a older data/wal"),
+        (false, "cp older/hard data/wal/"),
+    ] {
+        let machine = Machine::new();
+        fs::write(machine.path("config"), "data_dir = 'data'").expect("it is ours");
+        stop(start(&machine));
+        shell(&machine, "cp -a data/wal older");
+        stop(start(&machine));
+        let server = start(&machine);
+        if is_copied_live {
+            shell(&machine, "rm -r older && mkdir older && cp data/wal/hard data/wal/log-* older");
+        }
+        put_jobs(&mut client(&machine), JOBS);
+        // The server's next write would repair a file that was overwritten in place.
+        wait_until(fault, PATIENCE, || {
+            shell(&machine, fault);
+            machine.run(STATUS).stdout.contains("files in data/wal were replaced")
+        });
+        shell(&machine, "mv data/wal aside");
+        stop(server);
+        let _server = start(&machine);
+        expect_jobs(&mut client(&machine), JOBS);
+    }
+}
+
+#[test]
+fn a_deleted_lock_file_is_locked_again() {
+    let (machine, _server) = filled();
+    let lock = machine.path("data/lock");
+    fs::remove_file(&lock).unwrap();
+    machine.output(STATUS);
+    assert!(File::open(&lock).unwrap().try_lock().is_err());
+
+    let other = File::create(machine.path("other")).unwrap();
+    other.lock().unwrap();
+    fs::rename(machine.path("other"), &lock).unwrap();
+    expect_refusal(&machine, STATUS, "could not start again");
+    drop(other);
+    wait_until("it has the lock", PATIENCE, || machine.run(STATUS).code == Some(0));
+    assert!(File::open(&lock).unwrap().try_lock().is_err());
+}
+
+#[test]
+fn a_directory_that_a_start_could_not_write_to_is_a_problem() {
+    let machine = Machine::new();
+    let is_root = rustix::process::geteuid().is_root();
+    shell(&machine, "chmod 777 . && mkdir data");
+    if is_root && chown(machine.path("data"), Some(65534), None).is_err() {
+        return left_out("missing permissions: there is no other user than root");
+    }
+    let user = if is_root { " -u nobody" } else { "" };
+    let _server = machine.serve(&format!("-b data -l unix:socket{user}"), "ready, listening");
+    for path in ["data", "data/wal", "data/checkpoints", "data/runs", "data/lock"] {
+        machine.output(STATUS);
+        shell(&machine, &format!("chmod u-w {path}"));
+        let ended = machine.run(STATUS);
+        shell(&machine, &format!("chmod u+w {path}"));
+        assert!(ended.stdout.contains(&format!("cannot write to {path}:")), "{ended:?}");
+    }
 }
 
 #[test]

@@ -1,16 +1,20 @@
 //! The server of the admin socket.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::fs::{Mode, OFlags, Stat, fstat, lstat, stat};
+use rustix::io::Errno;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::answering::answer_all;
 use beanpole_protocol::admin::{Administrator, SOCKET_NAME};
+use beanpole_system::{offload, periodic};
 
 /// The name in the log of whoever uses the socket. No token can have it.
 const LOCAL_CALLER: &str = "local socket";
@@ -27,11 +31,36 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long the last requests may take when the socket is closed.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
+/// The time between two checks whether the socket was deleted.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The socket in a data directory. Removed when dropped.
 #[derive(Debug)]
 pub struct AdminSocket {
     listener: UnixListener,
-    path: PathBuf,
+    place: Arc<Place>,
+}
+
+/// Where a socket was bound.
+#[derive(Debug)]
+struct Place {
+    dir: PathBuf,
+    /// That directory, which tells a deleted one from a moved one.
+    opened: OwnedFd,
+    socket: Stat,
+}
+
+impl Place {
+    /// Whether the socket was deleted, alone or with its directory. That of a moved directory still works. Blocks.
+    fn is_vacant(&self) -> bool {
+        let (Ok(before), Ok(now)) = (fstat(&self.opened), stat(&self.dir)) else { return false };
+        (before.st_nlink == 0 || is_same(&before, &now))
+            && matches!(lstat(self.dir.join(SOCKET_NAME)), Err(Errno::NOENT))
+    }
+}
+
+fn is_same(one: &Stat, other: &Stat) -> bool {
+    (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
 }
 
 impl AdminSocket {
@@ -49,16 +78,42 @@ impl AdminSocket {
         let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None)?;
         socket.bind(&address)?;
         // Nobody can connect before `listen`, so the wider mode at first does no harm.
-        rustix::fs::chmod(&path, rustix::fs::Mode::from_raw_mode(0o600))?;
+        rustix::fs::chmod(&path, Mode::from_raw_mode(0o600))?;
         socket.listen(BACKLOG)?;
         socket.set_nonblocking(true)?;
         let listener = UnixListener::from_std(socket.into())?;
-        Ok(Self { listener, path })
+        let opened = rustix::fs::open(
+            Path::new(".").join(dir),
+            OFlags::PATH | OFlags::CLOEXEC,
+            Mode::empty(),
+        )?;
+        let place = Place { dir: dir.to_owned(), opened, socket: lstat(&path)? };
+        Ok(Self { listener, place: Arc::new(place) })
     }
 
-    /// Answers requests. Never completes; dropping the future closes all connections.
-    pub async fn run(self, administrator: Arc<dyn Administrator>) {
-        self.run_until(administrator, std::future::pending()).await;
+    /// Answers requests, and binds the socket again if it is deleted. Never completes; dropping the future closes all
+    /// connections.
+    pub async fn run(mut self, administrator: Arc<dyn Administrator>) {
+        let mut connections = JoinSet::new();
+        loop {
+            self = tokio::select! {
+                () = self.accept(&mut connections, Arc::clone(&administrator)) => return,
+                successor = self.successor() => successor,
+            };
+        }
+    }
+
+    /// Waits until the socket is deleted, and a new one is bound in its place.
+    async fn successor(&self) -> Self {
+        loop {
+            periodic::next(CHECK_INTERVAL).await;
+            let place = Arc::clone(&self.place);
+            if offload::blocking(move || place.is_vacant()).await
+                && let Ok(successor) = Self::bind(&self.place.dir)
+            {
+                return successor;
+            }
+        }
     }
 
     /// Answers requests until `end` completes. Requests under way then have another second.
@@ -98,14 +153,18 @@ impl AdminSocket {
 
 impl Drop for AdminSocket {
     fn drop(&mut self) {
-        // If this fails, the next start removes it.
-        let _ = rustix::fs::unlink(&self.path);
+        let path = self.place.dir.join(SOCKET_NAME);
+        // The name may belong to a successor, or to another server.
+        if lstat(&path).is_ok_and(|found| is_same(&found, &self.place.socket)) {
+            // If this fails, the next start removes it.
+            let _ = rustix::fs::unlink(&path);
+        }
     }
 }
 
 /// Removes a socket, but no file of another kind.
 fn remove_stale(path: &Path) -> io::Result<()> {
-    let Ok(found) = rustix::fs::lstat(path) else { return Ok(()) };
+    let Ok(found) = lstat(path) else { return Ok(()) };
     let kind = rustix::fs::FileType::from_raw_mode(found.st_mode);
     if kind != rustix::fs::FileType::Socket {
         let text = format!("{} exists and is not a socket", path.display());

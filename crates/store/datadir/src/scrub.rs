@@ -102,6 +102,31 @@ impl Scrubber {
         self.damage.verify(&lost).await;
     }
 
+    /// Checks now whether the files at the path of the data directory are no longer this server's.
+    pub(crate) async fn is_displaced(&self) -> bool {
+        self.blocking(|it| !it.confirm_ownership()).await
+    }
+
+    /// Returns whether the directory is still this server's, and records the fault otherwise. Blocks.
+    fn confirm_ownership(&self) -> bool {
+        let Some(directory) = self.directory.upgrade() else { return true };
+        // Other members have the jobs, and without its keys this one could not start from a new directory.
+        let may_create = self.damage.peers().is_empty();
+        let dir = self.damage.files.dir.clone();
+        let whereabouts = directory.lock().locate(may_create);
+        let fault = match whereabouts {
+            Whereabouts::Deleted => DirectoryFault::Deleted(dir),
+            Whereabouts::Moved => DirectoryFault::Moved(dir),
+            Whereabouts::Replaced => DirectoryFault::Replaced(dir),
+            Whereabouts::InPlace if self.segments.is_replaced() => {
+                DirectoryFault::Replaced(dir.join("wal"))
+            }
+            Whereabouts::InPlace => return true,
+        };
+        self.damage.set_directory_fault(Some(fault));
+        false
+    }
+
     async fn check_suspects(&self) {
         let suspects = &self.damage.suspects;
         // An operator may have put a good copy in its place.
@@ -144,33 +169,36 @@ impl Scrubber {
         }
     }
 
-    /// Returns the files that seem to be lost, which are suspects from now on. Writes the identity and the folders
-    /// again, and records what else would keep the directory from opening. Blocks.
+    /// Returns the files that seem to be lost, which are suspects from now on. Writes the identity, the lock file
+    /// and the folders again, and records what else would keep the directory from opening. Blocks.
     fn find_lost(&self) -> Vec<DataFile> {
         let Some(directory) = self.directory.upgrade() else { return Vec::new() };
         let mut known = self.lost.lock();
-        let whereabouts = directory.lock().locate();
-        if whereabouts != Whereabouts::InPlace {
-            // A repair would write to another disk, or into the directory of another server.
-            let dir = self.damage.files.dir.clone();
-            self.damage.set_directory_fault(Some(match whereabouts {
-                Whereabouts::Deleted => DirectoryFault::Deleted(dir),
-                _ => DirectoryFault::Moved(dir),
-            }));
+        if !self.confirm_ownership() {
+            // A repair would write to another disk, or destroy what may be the only copy of other jobs.
             return Vec::new();
+        }
+        if self.damage.is_displaced() {
+            // A copy may have overwritten segments without changing their lengths.
+            known.extend(self.segments.numbers().into_iter().map(DataFile::Segment));
         }
         let (lost, mut errors) = self.probe_files();
         // A file that has been put back is read too, which ends its damage.
         lost.union(&known).for_each(|file| self.damage.suspects.add(*file));
         *known = lost;
         errors.extend(self.damage.files.restore_folders().err());
-        match directory.lock().restore_identity() {
-            Ok(false) => {}
-            Ok(true) => {
-                tracing::warn!(target: "beanpole", "the file `identity` was missing or damaged, and has been written again");
+        let lock = directory.lock().restore_lock();
+        let identity = directory.lock().restore_identity();
+        for (name, restored) in [("lock", lock), ("identity", identity)] {
+            match restored {
+                Ok(false) => {}
+                Ok(true) => {
+                    tracing::warn!(target: "beanpole", "the file `{name}` was missing or damaged, and has been written again");
+                }
+                Err(error) => errors.push(error),
             }
-            Err(error) => errors.push(error),
         }
+        errors.extend(directory.lock().require_access().err());
         let error = errors.into_iter().find(|error| !error.is_shortage());
         let unverified = self.unverified.lock().clone();
         // They are read again until that succeeds, or they are no longer needed.
@@ -246,6 +274,7 @@ impl Scrubber {
             }
             // It may have been removed meanwhile.
             Err(_) if !it.needed().contains(&file) => None,
+            Err(_) if !it.confirm_ownership() => None,
             Err(error) if error.is_loss() => {
                 it.damage.add(file, &error);
                 None

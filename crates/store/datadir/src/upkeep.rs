@@ -73,8 +73,8 @@ impl Upkeep {
                 // Concurrently, because clients may wait for run files while a checkpoint is made.
                 tokio::join!(
                     compaction.run(&state, &host),
-                    keep_log_short(&state, space, checkpointer, &host),
-                    scrubber.run(),
+                    keep_log_short(&state, space, checkpointer, &scrubber, &host),
+                    scrubber.clone().run(),
                     follow_available_memory(state.memory()),
                 );
             }
@@ -112,6 +112,7 @@ async fn keep_log_short<H: Host>(
     state: &SharedState,
     space: DiskSpace,
     mut checkpointer: Checkpointer,
+    scrubber: &Scrubber,
     host: &H,
 ) {
     checkpointer.ask_for_reserve().await;
@@ -142,7 +143,8 @@ async fn keep_log_short<H: Host>(
         let is_log_needed =
             state.remedy(&checkpointer.cold) == Some(Remedy::Replay) && !space.is_short();
         *state.checkpoint_obstacle.lock() = state.checkpoint_failure().filter(|_| due.checkpoint);
-        if !due.checkpoint || is_log_needed {
+        // Among the files of a copy, a checkpoint would remove or outrank theirs.
+        if !due.checkpoint || is_log_needed || scrubber.is_displaced().await {
             continue;
         }
         *state.checkpoint_failure.lock() = None;

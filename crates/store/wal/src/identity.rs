@@ -8,6 +8,10 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::unistd::{AccessFlags, faccessat};
+
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use crate::lock::{self, Held, Whereabouts};
@@ -123,33 +127,73 @@ impl DataDirectory {
         Arc::clone(&self.lock) as _
     }
 
-    /// Checks that the path still leads to the locked directory. If that was deleted, a new one in its place is
-    /// locked instead, so that the server can save its jobs there.
-    pub fn locate(&mut self) -> Whereabouts {
+    /// Checks that the path still leads to the locked directory, and that no other identity is in it. If it was deleted,
+    /// a new one in its place is locked instead, so that the server can save its jobs there. With `may_create`, that one
+    /// is created, unless its parent has changed too.
+    pub fn locate(&mut self, may_create: bool) -> Whereabouts {
         let (disk, path) = (&*self.disk, &self.path);
         // It may already have small files of this server, such as the progress of the daily verification.
         let is_vacant =
             || matches!(is_there(disk, path), Ok(false)) && refuse_foreign_data(disk, path).is_ok();
-        if self.lock.whereabouts(&self.path) == Whereabouts::Deleted
-            && is_vacant()
-            && let Ok(lock) = hold(disk, path)
-        {
-            self.lock = lock;
-            privacy::tighten(&self.path);
+        if self.lock.whereabouts(path) == Whereabouts::Deleted && is_vacant() {
+            if may_create && self.lock.has_same_parent(disk, path) {
+                // After a failure, it is reported as deleted.
+                drop(disk.create_dir(path));
+            }
+            if let Ok(lock) = hold(disk, path) {
+                self.lock = lock;
+                privacy::tighten(path);
+            }
         }
-        self.lock.whereabouts(&self.path)
+        let is_replaced = || match read(disk, path) {
+            Ok(found) => found.is_some_and(|found| found != self.identity),
+            Err(error) => matches!(error.fault, Fault::UnknownVersion { .. }),
+        };
+        match self.lock.whereabouts(path) {
+            Whereabouts::InPlace if is_replaced() => Whereabouts::Replaced,
+            whereabouts => whereabouts,
+        }
     }
 
-    /// Writes the identity again, unless its file has it. Returns whether it had to. The directory must be
+    /// Writes the identity again if its file is missing or damaged. Returns whether it had to. The directory must be
     /// [in place](Self::locate), because the path may otherwise lead to that of another server.
     ///
     /// # Errors
     /// An error of the disk.
     pub fn restore_identity(&self) -> Result<bool, StorageError> {
-        if read(&*self.disk, &self.path).is_ok_and(|found| found == Some(self.identity)) {
-            return Ok(false);
+        match read(&*self.disk, &self.path) {
+            Ok(Some(_)) => Ok(false),
+            Err(error) if !error.is_loss() => Err(error),
+            _ => write(&*self.disk, &self.path, &self.identity).map(|()| true),
         }
-        write(&*self.disk, &self.path, &self.identity).map(|()| true)
+    }
+
+    /// Like [`Self::restore_identity`], for the lock file.
+    ///
+    /// # Errors
+    /// Another process has locked a new one, or an error of the disk.
+    pub fn restore_lock(&self) -> Result<bool, StorageError> {
+        locked(self.lock.renew(&*self.disk, &self.path), &self.path)
+    }
+
+    /// Checks that a start could write to the directory, its folders and the lock file.
+    ///
+    /// # Errors
+    /// The permissions of one of them forbid that, or its volume is read-only.
+    pub fn require_access(&self) -> Result<(), StorageError> {
+        let Some(real) = self.disk.machine_path(&self.path) else { return Ok(()) };
+        let of_file = AccessFlags::R_OK | AccessFlags::W_OK;
+        let folders = [real.clone()].into_iter().chain(PARTS.map(|part| real.join(part)));
+        let folders = folders.filter(|it| it.is_dir()).map(|it| (it, of_file | AccessFlags::X_OK));
+        folders.chain([(real.join(lock::NAME), of_file)]).try_for_each(|(path, access)| {
+            match faccessat(AT_FDCWD, &path, access, AtFlags::AT_EACCESS) {
+                // Other errors prove nothing: some containers forbid this system call.
+                Err(errno @ (Errno::EACCES | Errno::EROFS)) => {
+                    Err(io::Error::from(errno)).context(Part::Directory, "write to", &path)
+                }
+                _ => Ok(()),
+            }
+        })
     }
 
     /// Increments the incarnation. Returns the new one, which is durable.
@@ -281,12 +325,15 @@ pub fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageEr
 }
 
 fn hold(disk: &dyn Disk, path: &Path) -> Result<Arc<Held>, StorageError> {
-    let file = path.join(lock::NAME);
-    match lock::hold(disk, path) {
+    locked(lock::hold(disk, path), path).map(Arc::new)
+}
+
+fn locked<T>(result: io::Result<T>, path: &Path) -> Result<T, StorageError> {
+    match result {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             Err(Part::Directory.fault(path, Fault::Locked))
         }
-        locked => locked.map(Arc::new).context(Part::Directory, "lock", &file),
+        result => result.context(Part::Directory, "lock", &path.join(lock::NAME)),
     }
 }
 

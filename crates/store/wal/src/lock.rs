@@ -12,6 +12,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::libc::{F_RDLCK, F_UNLCK, F_WRLCK, c_int, flock};
 use nix::sys::stat::{Mode, fstat, stat};
+use parking_lot::Mutex;
 
 use beanpole_system::disk::{Disk, DiskLock, probe_lock, retry_lock, share_lock};
 
@@ -22,7 +23,21 @@ pub const NAME: &str = "lock";
 pub(crate) struct Held {
     // It is dropped first, so that the next holder of the file finds no claim.
     claim: Option<OwnedFd>,
-    _file: Box<dyn DiskLock>,
+    file: Mutex<LockedFile>,
+    /// The directory that contained it when it was locked.
+    parent: Option<Inode>,
+}
+
+struct LockedFile {
+    _lock: Box<dyn DiskLock>,
+    inode: Option<Inode>,
+}
+
+/// Tells a file from a copy in its place. The system reuses the number only after the file is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Inode {
+    device: nix::libc::dev_t,
+    number: nix::libc::ino_t,
 }
 
 /// Where a locked directory is now.
@@ -34,11 +49,54 @@ pub enum Whereabouts {
     Moved,
     /// It no longer exists.
     Deleted,
+    /// It has a valid identity that this process has not written.
+    Replaced,
+}
+
+impl Inode {
+    /// `None` if the path leads nowhere, or the disk is simulated.
+    pub(crate) fn at(disk: &dyn Disk, path: &Path) -> Option<Self> {
+        let found = stat(&disk.machine_path(path)?).ok()?;
+        Some(Self { device: found.st_dev, number: found.st_ino })
+    }
+
+    fn of_parent(disk: &dyn Disk, dir: &Path) -> Option<Self> {
+        Self::at(disk, &Path::new(".").join(dir.parent()?))
+    }
+}
+
+impl LockedFile {
+    fn take(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
+        let path = dir.join(NAME);
+        Ok(Self { _lock: disk.lock(&path)?, inode: Inode::at(disk, &path) })
+    }
 }
 
 impl DiskLock for Held {}
 
 impl Held {
+    /// Whether a new directory at `dir` would have the same parent, and be on the same volume.
+    pub(crate) fn has_same_parent(&self, disk: &dyn Disk, dir: &Path) -> bool {
+        let (Some(Ok(held)), Some(parent)) = (self.claim.as_ref().map(fstat), self.parent) else {
+            return false;
+        };
+        parent.device == held.st_dev && Inode::of_parent(disk, dir) == Some(parent)
+    }
+
+    /// Locks the file again if it was deleted or replaced, and returns whether it was. `dir` must be in place.
+    pub(crate) fn renew(&self, disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+        let (mut file, path) = (self.file.lock(), dir.join(NAME));
+        if file.inode.is_none() || file.inode == Inode::at(disk, &path) {
+            return Ok(false);
+        }
+        // Unlike the lock itself, this does not wait for another holder.
+        match disk.machine_path(&path).map(|real| share_lock(&real).map(drop)) {
+            Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => return Err(error),
+            _ => *file = LockedFile::take(disk, dir)?,
+        }
+        Ok(true)
+    }
+
     /// Other errors than a missing path are left to the files in the directory.
     pub(crate) fn whereabouts(&self, dir: &Path) -> Whereabouts {
         let Some(Ok(held)) = self.claim.as_ref().map(fstat) else { return Whereabouts::InPlace };
@@ -64,12 +122,12 @@ pub fn take(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn DiskLock>> {
 
 pub(crate) fn hold(disk: &dyn Disk, dir: &Path) -> io::Result<Held> {
     let Some(real) = disk.machine_path(dir) else {
-        return Ok(Held { claim: None, _file: disk.lock(&dir.join(NAME))? });
+        return Ok(Held { claim: None, file: LockedFile::take(disk, dir)?.into(), parent: None });
     };
     // This comes first, so that a refused process leaves no lock file, which might belong to the wrong user.
     retry_lock(|| require_unclaimed(&real))?;
-    let file = disk.lock(&dir.join(NAME))?;
-    Ok(Held { claim: claim(&real)?, _file: file })
+    let file = LockedFile::take(disk, dir)?.into();
+    Ok(Held { claim: claim(&real)?, file, parent: Inode::of_parent(disk, dir) })
 }
 
 /// Waits as [`take`] does, but creates nothing and keeps nothing.

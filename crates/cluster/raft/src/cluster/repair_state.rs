@@ -137,6 +137,10 @@ fn directory_problem(member: u64, fault: &DirectoryFault) -> Problem {
         DirectoryFault::Moved(_) => {
             "move it back or mount its volume again, before that member restarts"
         }
+        DirectoryFault::Replaced(_) => {
+            "to keep the jobs that it has in memory, keep it running and move those files away. It then saves its jobs. A \
+             restart would use those files instead"
+        }
         DirectoryFault::Unusable(_) => {
             "check the owner and the permissions of that file, the free space and the kernel log, before that member restarts"
         }

@@ -46,6 +46,9 @@ pub enum DirectoryFault {
     /// This path no longer leads to the data directory.
     #[error("its data directory {} was moved or unmounted", .0.display())]
     Moved(PathBuf),
+    /// This directory has a valid identity or log that the server has not written.
+    #[error("files in {} were replaced by a copy, or by those of another server", .0.display())]
+    Replaced(PathBuf),
     /// A file cannot be opened or written again, for this reason.
     #[error("{0}")]
     Unusable(String),
@@ -116,6 +119,11 @@ impl Damage {
     /// What was wrong with the data directory itself, a few seconds ago.
     pub fn directory_fault(&self) -> Option<DirectoryFault> {
         self.directory_fault.lock().clone()
+    }
+
+    /// Whether the files at the path of the data directory are not this server's, so that no repair may change them.
+    pub fn is_displaced(&self) -> bool {
+        !matches!(*self.directory_fault.lock(), None | Some(DirectoryFault::Unusable(_)))
     }
 
     pub(crate) fn set_directory_fault(&self, fault: Option<DirectoryFault>) {
@@ -287,6 +295,9 @@ impl Damage {
         let record = self.record.lock().clone();
         if record == *saved {
             return true;
+        }
+        if self.is_displaced() {
+            return false;
         }
         let DataFiles { disk, dir, .. } = &self.files;
         // Other tasks report a disk that is full or has failed.

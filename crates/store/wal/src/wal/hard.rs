@@ -8,6 +8,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use super::EntryId;
 use super::lanes::Write;
@@ -15,6 +18,7 @@ use super::types::outcome;
 use crate::Owner;
 use crate::blocks::Blocks;
 use crate::error::{Context, Fault, Part, StorageError};
+use crate::lock::Inode;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
 use beanpole_system::disk::{Disk, DiskFile, replace_file};
@@ -53,30 +57,79 @@ pub(super) struct Hard {
     detached: Option<Manifest>,
 }
 
+/// Lets other threads tell the file that the log writes to from a copy in its place.
+#[derive(Default)]
+pub(super) struct OwnHard {
+    /// `None` on a simulated disk. It is locked while the file is replaced.
+    inode: Mutex<Option<Inode>>,
+    /// The file has at least this generation.
+    generation: AtomicU64,
+}
+
+impl OwnHard {
+    pub(super) fn opened(&self, disk: &dyn Disk, hard: &Hard) {
+        *self.inode.lock() = Inode::at(disk, &hard.path);
+        self.written(hard);
+    }
+
+    pub(super) fn written(&self, hard: &Hard) {
+        self.generation.store(hard.generation, Ordering::Release);
+    }
+
+    /// Puts a new file with the same state in its place, and creates `dir` if that is missing. No write may be detached.
+    pub(super) fn recreate(&self, hard: &mut Hard, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let mut inode = self.inode.lock();
+        disk.create_dir(dir)?;
+        // Copies of the lost file stay recognizable as older.
+        let generation = (hard.generation + 2).next_multiple_of(2);
+        *hard = Hard::create_with(disk, dir, hard.owner, generation, hard.state)?;
+        *inode = Inode::at(disk, &hard.path);
+        self.written(hard);
+        Ok(())
+    }
+
+    /// Whether `dir` has a valid file that is another one, or has been overwritten with an older copy.
+    pub(super) fn is_replaced(&self, disk: &dyn Disk, dir: &Path, owner: Owner) -> bool {
+        let inode = self.inode.lock();
+        let Some(own) = *inode else { return false };
+        let generation = self.generation.load(Ordering::Acquire);
+        match Hard::open(disk, dir, owner) {
+            // One generation is missing if only the newer slot is damaged.
+            Ok(found) => {
+                found.generation + 1 < generation
+                    || Inode::at(disk, &found.path).is_some_and(|it| it != own)
+            }
+            Err(error) => {
+                matches!(error.fault, Fault::Foreign { .. } | Fault::UnknownVersion { .. })
+            }
+        }
+    }
+}
+
 impl Hard {
     /// Creates the file for a log without segments. It is durable when this returns.
     pub(super) fn create(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
-        Self::create_with(disk, dir, owner, Manifest::default()).context(
+        Self::create_with(disk, dir, owner, 0, Manifest::default()).context(
             Part::Log,
             "create",
             &dir.join(NAME),
         )
     }
 
-    /// Puts a new file with the same state in its place, and creates `dir` if that is missing. No write may be detached.
-    pub(super) fn recreate(&mut self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        disk.create_dir(dir)?;
-        *self = Self::create_with(disk, dir, self.owner, self.state)?;
-        Ok(())
-    }
-
-    fn create_with(disk: &dyn Disk, dir: &Path, owner: Owner, state: Manifest) -> io::Result<Self> {
+    /// `generation` must be even, because it goes into the first slot.
+    fn create_with(
+        disk: &dyn Disk,
+        dir: &Path,
+        owner: Owner,
+        generation: u64,
+        state: Manifest,
+    ) -> io::Result<Self> {
         let path = dir.join(NAME);
         let mut contents = vec![0; FILE_BYTES];
-        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &state));
+        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, generation, &state));
         replace_file(disk, dir, NAME, &contents)?;
         let file = disk.open(&path)?;
-        Ok(Self { path, file, owner, generation: 0, state, detached: None })
+        Ok(Self { path, file, owner, generation, state, detached: None })
     }
 
     /// Opens the file, and reads the newer of its valid slots.

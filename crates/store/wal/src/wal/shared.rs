@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::hard::OwnHard;
 use super::index::Index;
 use super::lanes::Lanes;
 use super::queue::Queue;
@@ -64,6 +65,7 @@ pub(super) struct Shared {
     pub(super) overlap_gap_nanos: AtomicU64,
     /// The newest segment that is [retired](super::Segments::retire); 0 for none. Older ones count as retired too.
     pub(super) retired_upto: AtomicU64,
+    pub(super) own_hard: OwnHard,
     /// True once overwriting a part of a file has failed because the disk is full. Then the file
     /// system is copy-on-write, and spares do not help.
     copies_on_write: AtomicBool,
@@ -128,6 +130,7 @@ impl Shared {
             may_overlap: AtomicBool::new(false),
             overlap_gap_nanos: AtomicU64::new(0),
             retired_upto: AtomicU64::new(0),
+            own_hard: OwnHard::default(),
             copies_on_write: AtomicBool::new(false),
             spares: Mutex::default(),
             serial: AtomicU64::new(1),

@@ -59,6 +59,11 @@ impl Segments {
         Hard::open(&*self.0.disk, &self.0.dir, self.0.options.owner).map(drop)
     }
 
+    /// Whether a start would follow a valid `hard` that this log has not written, such as that of a copy. Blocks.
+    pub fn is_replaced(&self) -> bool {
+        self.0.own_hard.is_replaced(&*self.0.disk, &self.0.dir, self.0.options.owner)
+    }
+
     /// The sequence of the first record that may not be written yet.
     pub fn unwritten_from(&self) -> u64 {
         self.0.index.lock().next_sequence()

@@ -29,7 +29,7 @@ const SLOW_PAUSE: Duration = Duration::from_secs(5);
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(60);
 
 /// The longest that a shutdown waits to learn whether a file is lost, and then for its repair.
-const LOG_CHECK_WAIT: Duration = Duration::from_millis(250);
+const LOG_CHECK_WAIT: Duration = Duration::from_secs(1);
 const LOG_REPAIR_WAIT: Duration = Duration::from_secs(20);
 
 /// The interval for ending idle loans, and for retrying to save the peers.
@@ -103,6 +103,7 @@ impl Repair<'_> {
         }
         loop {
             let result = match self.remedy {
+                _ if self.damage.is_displaced() => Ok(()),
                 Remedy::Checkpoint => self.write_checkpoint().await,
                 Remedy::Replay | Remedy::Copy => self.copy_and_restart().await,
             };
@@ -201,7 +202,8 @@ impl Cluster {
     pub(crate) async fn finish_repair_of_log(&self) {
         // The disk may hang.
         drop(timeout(LOG_CHECK_WAIT, self.store.examine()).await);
-        let is_unsaved = || self.store.remedy() == Some(Remedy::Checkpoint);
+        let is_displaced = || self.store.damage().is_some_and(|it| it.is_displaced());
+        let is_unsaved = || self.store.remedy() == Some(Remedy::Checkpoint) && !is_displaced();
         if !is_unsaved() {
             return;
         }

@@ -31,6 +31,7 @@ impl Writer {
 
     pub(super) fn confirm_manifest(&mut self) -> Result<(), StorageError> {
         self.hard.confirm();
+        self.shared.own_hard.written(&self.hard);
         self.recycle_unnamed()
     }
 
@@ -62,6 +63,7 @@ impl Writer {
 
     fn try_write_manifest(&mut self) -> Result<(), StorageError> {
         self.hard.write(self.next_manifest())?;
+        self.shared.own_hard.written(&self.hard);
         self.recycle_unnamed()
     }
 

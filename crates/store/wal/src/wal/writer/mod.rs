@@ -121,6 +121,7 @@ impl Writer {
     pub(super) fn new(shared: Arc<Shared>, at: Position, hard: Hard) -> Self {
         let frame = Frame::new(shared.options.owner, at.segment.number);
         let synced_upto = at.sequence - 1;
+        shared.own_hard.opened(&*shared.disk, &hard);
         Self {
             shared,
             at,

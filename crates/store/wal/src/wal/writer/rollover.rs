@@ -86,9 +86,9 @@ impl Writer {
         if self.detached > 0 {
             return Ok(Room::Busy);
         }
-        let Shared { disk, dir, options, .. } = &*self.shared;
+        let Shared { disk, dir, options, own_hard, .. } = &*self.shared;
         if Hard::open(&**disk, dir, options.owner).is_err() {
-            match self.hard.recreate(&**disk, dir) {
+            match own_hard.recreate(&mut self.hard, &**disk, dir) {
                 Err(error) if is_full(&error) => return Ok(Room::Missing),
                 created => created.context(Part::Log, "create", &dir.join(hard::NAME))?,
             }
