@@ -67,6 +67,35 @@ fn a_revocation_in_a_restored_cluster_survives_another_restore_and_a_rotation() 
 }
 
 #[test]
+fn a_newer_backup_keeps_its_tokens_and_the_changes_of_a_cluster_from_an_older_one() {
+    let (lost, mut server) = Machine::created("");
+    for name in ["mail", "shop", "x"] {
+        change(&lost, &format!("new {name} --allow admin"));
+    }
+    lost.output(&format!("backup --to older {MEMBER}"));
+    change(&lost, "set mail --allow put=mail");
+    ["a", "b", "c"].iter().for_each(|name| change(&lost, &format!("new {name} --allow put=*")));
+    let (newer, key, heir) = (back_up(&lost), recovery_key(&lost), heir_of(&lost));
+    server.kill();
+    let older = format!("restore --from {} --recovery-key {key}", lost.path("older").display());
+    let mut server = heir.serve(&heir.on_loopback(&older), FOUNDED);
+    change(&heir, "revoke x");
+    change(&heir, "set shop --allow put=shop");
+    server.kill();
+
+    let again = heir.on_loopback(&format!("{newer} --recovery-key {key} --again"));
+    let mut server = heir.serve(&again, FOUNDED);
+    assert_eq!(tokens(&heir), ["a put=*", "b put=*", "c put=*", "mail put=mail", "shop put=shop"]);
+    assert!(heir.log().contains("stay revoked, as in the newer data on this host: x\n"));
+
+    // The revocation outlives the data of the cluster that has made it.
+    server.kill();
+    fs::remove_dir_all(heir.data().join("previous-1")).unwrap();
+    let _server = heir.serve(&again, FOUNDED);
+    assert!(!tokens(&heir).contains(&"x admin".to_owned()));
+}
+
+#[test]
 fn undoing_a_restore_keeps_the_revocations_of_the_restored_cluster() {
     let (member, mut server) = Machine::created("");
     change(&member, "new shop --allow put=*");

@@ -22,12 +22,13 @@ const ARRIVING: &str = "replacement-arriving";
 pub(crate) const PREVIOUS: &str = "previous";
 
 /// What is exchanged. A server refuses a directory that has only one of the first and the last.
-pub(super) const ENTRIES: [&str; 18] = [
+pub(super) const ENTRIES: [&str; 19] = [
     "wal",
     "checkpoints",
     "runs",
     "catalog",
     "credentials",
+    "first-tokens",
     "lives",
     "last-backup",
     "advice",

@@ -1,18 +1,26 @@
 //! What a host knows about tokens, beyond the backup or the data from which it makes a new cluster.
 //!
 //! A revocation leaves no record: it is the absence of a token from a later book. So everything depends on which of
-//! the queues in a data directory are later than the source.
+//! the queues in a data directory are later than the source. The versions of two books say that only until they
+//! diverge, so a new cluster saves its first book, which later shows what that cluster has changed.
 
+use std::io;
 use std::path::Path;
 
-use beanpole_datadir::Salvage;
+use beanpole_datadir::{Salvage, codec};
 use beanpole_queue::{CredentialBook, LogicalTime};
 use beanpole_raft::batch;
-use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::disk::{Disk, RealDisk, read_small_file, replace_file};
 use beanpole_tls::{KeyFiles, fingerprint};
 
 /// Begins the names of the subdirectories with the data that a command has set aside.
 const PREVIOUS: &str = "previous-";
+
+/// The file with the first book of a cluster that was restored or recovered in this data directory.
+pub(super) const FIRST_BOOK: &str = "first-tokens";
+
+/// The longest first book that is read, bytes. It is far more than a full book needs.
+const FIRST_BOOK_BYTES_MAX: u64 = 64 << 20;
 
 /// The source of a new cluster.
 pub(super) struct Origin {
@@ -28,7 +36,14 @@ pub(super) struct LaterAccess {
     /// The newest of the same cluster.
     own: Option<CredentialBook>,
     /// Those of other clusters with its CA that have run since, oldest first. A restore or a recovery has made them.
-    successors: Vec<CredentialBook>,
+    successors: Vec<Successor>,
+}
+
+#[derive(Debug)]
+struct Successor {
+    /// Only the member that was restored or recovered has it. Its version is that of the source.
+    first: Option<CredentialBook>,
+    last: CredentialBook,
 }
 
 impl LaterAccess {
@@ -45,31 +60,68 @@ impl LaterAccess {
             if cluster == origin.cluster {
                 own.push(book);
             } else if time > origin.time && has_ca(&dir, origin.ca.as_deref()) {
-                successors.push((time, book));
+                successors.push((time, Successor { first: read_first_book(&dir), last: book }));
             }
         }
         successors.sort_by_key(|(time, _)| *time);
         Self {
             own: own.into_iter().max_by_key(|book| book.version),
-            successors: successors.into_iter().map(|(_, book)| book).collect(),
+            successors: successors.into_iter().map(|(_, successor)| successor).collect(),
         }
     }
 
-    /// Brings the origin's book up to date.
-    pub(super) fn update(&self, book: &mut CredentialBook) {
+    /// Brings the origin's book up to date. Returns the first book of the new cluster. That also has the entries which
+    /// successors have revoked, so that those revocations outlive the data that was set aside.
+    pub(super) fn update(&self, book: &mut CredentialBook) -> CredentialBook {
         let version = book.version;
         if let Some(own) = self.own.as_ref().filter(|it| it.version > version) {
             book.clone_from(own);
         }
-        // A successor continues the version of its source. One that is behind comes from an earlier backup, and has
-        // never had the tokens that it lacks.
-        for successor in self.successors.iter().filter(|it| it.version > version) {
-            // It adds nothing, because an earlier backup may have given it tokens that were revoked.
-            let kept = book.entries.keys().filter_map(|name| successor.entries.get_key_value(name));
-            book.entries = kept.map(|(name, entry)| (name.clone(), entry.clone())).collect();
-            book.version = book.version.max(successor.version);
+        let mut first = book.clone();
+        for Successor { first: start, last } in &self.successors {
+            match start.as_ref().filter(|it| it.version <= first.version) {
+                // It has never had the newer tokens, so only its own changes count.
+                Some(start) => repeat_changes(book, start, last),
+                // It comes from a later source, or its source is unknown.
+                None if last.version > version => {
+                    // It adds nothing, because an earlier backup may have given it tokens that were revoked.
+                    let kept = book.entries.keys().filter_map(|it| last.entries.get_key_value(it));
+                    book.entries = kept.map(|(name, it)| (name.clone(), it.clone())).collect();
+                }
+                None => {}
+            }
+            book.version = book.version.max(last.version);
         }
+        first.entries.extend(book.entries.clone());
+        first
     }
+}
+
+/// Saves the first book of the new cluster in the data directory `dir`. It is durable on return.
+pub(super) fn save_first_book(dir: &Path, book: &CredentialBook) -> io::Result<()> {
+    replace_file(&RealDisk, dir, FIRST_BOOK, &codec::bytes(book))
+}
+
+fn read_first_book(dir: &Path) -> Option<CredentialBook> {
+    let file = read_small_file(&dir.join(FIRST_BOOK), FIRST_BOOK_BYTES_MAX).ok()?;
+    codec::decode(FIRST_BOOK, &file.bytes).ok()
+}
+
+/// Repeats in `book` the revocations, changes of permissions and uses of invitations that have led from `first` to `last`.
+fn repeat_changes(book: &mut CredentialBook, first: &CredentialBook, last: &CredentialBook) {
+    book.entries.retain(|name, entry| {
+        // A name may have been used again for another secret.
+        let [before, after] =
+            [first, last].map(|it| it.entries.get(name).filter(|it| it.hash == entry.hash));
+        let (Some(before), Some(after)) = (before, after) else { return before.is_none() };
+        if after.allow != before.allow {
+            entry.allow.clone_from(&after.allow);
+        }
+        if after.kind != before.kind {
+            entry.merge_uses(after);
+        }
+        true
+    });
 }
 
 /// The fingerprints of the CA in a data directory, and of those that rotations have replaced with it.
@@ -86,7 +138,7 @@ fn has_ca(dir: &Path, ca: Option<&str>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_queue::{Credential, CredentialKind};
+    use beanpole_queue::{Credential, CredentialKind, InvitationRecord};
 
     /// Each letter is the name of a token.
     fn book(version: u64, names: &str) -> CredentialBook {
@@ -105,8 +157,38 @@ mod tests {
             (Some(book(9, "ac")), Some(book(7, "bc")), book(9, "c")),
         ] {
             let mut restored = book(5, "ab");
-            LaterAccess { own, successors: Vec::from_iter(successor) }.update(&mut restored);
+            let successors = Vec::from_iter(successor.map(|last| Successor { first: None, last }));
+            LaterAccess { own, successors }.update(&mut restored);
             assert_eq!(restored, expected);
         }
+    }
+
+    #[test]
+    fn a_successor_revokes_what_it_has_had_whatever_its_version() {
+        for (first, last, expected) in [
+            (book(2, "a"), book(3, ""), book(5, "b")),
+            (book(2, "a"), book(9, "ax"), book(9, "ab")),
+            (book(5, "ab"), book(5, "b"), book(5, "b")),
+            (book(6, "a"), book(6, "a"), book(6, "a")),
+        ] {
+            let mut restored = book(5, "ab");
+            let successors = vec![Successor { first: Some(first), last }];
+            let saved = LaterAccess { own: None, successors }.update(&mut restored);
+            assert_eq!((restored, saved), (expected, book(5, "ab")));
+        }
+    }
+
+    #[test]
+    fn the_uses_of_an_invitation_in_both_books_count() {
+        let used = |hosts: &[u8]| {
+            let claims = hosts.iter().map(|host| [*host; 32]).collect();
+            let mut book = book(1, "a");
+            book.entries.get_mut("a").unwrap().kind =
+                CredentialKind::IssuedInvitation(InvitationRecord { claims, ..Default::default() });
+            book
+        };
+        let mut restored = used(&[1, 3]);
+        repeat_changes(&mut restored, &used(&[1]), &used(&[1, 2]));
+        assert_eq!(restored, used(&[1, 2, 3]));
     }
 }

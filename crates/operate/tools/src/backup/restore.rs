@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::BackupError;
-use super::later_access::{LaterAccess, Origin};
+use super::later_access::{FIRST_BOOK, LaterAccess, Origin, save_first_book};
 use super::note::{self, BackupNote};
 use super::reading::{Source, is_archive, open};
 use super::restored::{Access, Restored};
@@ -15,6 +15,7 @@ use beanpole_queue::{CredentialBook, LogicalTime, Record};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::progress::Progress;
+use beanpole_wal::error::{Fault, Part};
 use beanpole_wal::founding::Founding;
 
 /// More hosts than join a fleet between a backup and its restore.
@@ -113,15 +114,23 @@ pub(super) fn write_queue(
 ) -> Result<Access, OpenError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
-    let mut access = Access::default();
+    let (mut access, dir) = (Access::default(), target.path().to_owned());
     let records = records.map(|mut record| {
         if let Ok(Record::Credentials(book)) = &mut record {
-            access = carry_over(book, kept, later);
-            let mut valid = access.credentials.clone();
-            if kept == Kept::Uninvited {
-                valid.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
-            }
-            *book = valid.into();
+            let mut updated = CredentialBook::clone(book);
+            let first = valid(carry_over(later.update(&mut updated), kept), kept);
+            save_first_book(&dir, &first).map_err(|source| {
+                Part::Directory.fault(&dir, Fault::Io { action: "write", source })
+            })?;
+            let tokens = book.entries.iter().filter(|(_, it)| !it.is_invitation());
+            let revoked =
+                tokens.map(|(name, _)| name).filter(|it| !updated.entries.contains_key(*it));
+            access = Access {
+                is_updated: updated != **book,
+                still_revoked: revoked.cloned().collect(),
+                credentials: carry_over(updated, kept),
+            };
+            *book = valid(access.credentials.clone(), kept).into();
         }
         written += u64::from(matches!(record, Ok(Record::Job(..))));
         progress.tell(|| format!("{written} of {jobs} jobs written"));
@@ -129,15 +138,22 @@ pub(super) fn write_queue(
     });
     let result = found(target, &clock, codec::bytes(anchor).into(), records);
     progress.end();
+    if result.is_err() {
+        // The first error is the one to report.
+        drop(RealDisk.remove(&dir.join(FIRST_BOOK)));
+    }
     result.map(|()| access)
 }
 
-fn carry_over(old: &CredentialBook, kept: Kept, later: &LaterAccess) -> Access {
-    let mut credentials = old.clone();
-    later.update(&mut credentials);
-    let tokens = old.entries.iter().filter(|(_, it)| !it.is_invitation()).map(|(name, _)| name);
-    let still_revoked =
-        tokens.filter(|it| !credentials.entries.contains_key(*it)).cloned().collect();
+/// Removes the credentials that end with the old CA.
+fn valid(mut credentials: CredentialBook, kept: Kept) -> CredentialBook {
+    if kept == Kept::Uninvited {
+        credentials.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
+    }
+    credentials
+}
+
+fn carry_over(mut credentials: CredentialBook, kept: Kept) -> CredentialBook {
     // The new cluster would renew and print the old one's first join token, even if that was revoked later.
     credentials.entries.retain(|_, it| {
         !it.invitation()
@@ -148,5 +164,5 @@ fn carry_over(old: &CredentialBook, kept: Kept, later: &LaterAccess) -> Access {
     }
     // Otherwise, repeating the revocation of a fleet's host could hit another one that has got its name.
     credentials.entries.values_mut().for_each(|it| it.skip_hosts(HOST_NUMBER_GAP));
-    Access { is_updated: credentials.version != old.version, credentials, still_revoked }
+    credentials
 }

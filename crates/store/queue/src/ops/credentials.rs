@@ -98,6 +98,18 @@ impl Credential {
         }
     }
 
+    /// If this is an invitation, takes the state of its `later` copy, and keeps the claims that the copy lacks.
+    pub fn merge_uses(&mut self, later: &Self) {
+        let Some(mut own) = self.invitation() else { return };
+        self.kind.clone_from(&later.kind);
+        if let CredentialKind::Invitation { claims, .. }
+        | CredentialKind::IssuedInvitation(InvitationRecord { claims, .. }) = &mut self.kind
+        {
+            own.claims.retain(|it| !claims.contains(it));
+            claims.extend(own.claims);
+        }
+    }
+
     /// The record of an invitation of any level; `None` for a token.
     pub fn invitation(&self) -> Option<InvitationRecord> {
         match self.kind.clone() {
