@@ -126,8 +126,7 @@ pub(super) fn copy(
 
 /// Adds the command that starts a server with the new directory.
 pub(super) fn with_start(mut outcome: Outcome, command: &str) -> Outcome {
-    outcome.text +=
-        &format!("\nMove it into the place of the old directory, or start it with:\n{command}");
+    outcome.text += &format!("\nTo start a server on it where it is now, run:\n{command}");
     outcome.json["start"] = command.into();
     outcome
 }
