@@ -14,13 +14,21 @@ may_restart() {
     fi
     case $1 in beanpole.service | beanpole-beanstalkd.service) ;; *) return 0 ;; esac
     pid=$(property MainPID "$1")
-    settings=$(settings_of_process "$pid" 2>/dev/null) || return 0
+    settings=$(settings_of_process "$pid" 2>/dev/null) || settings=''
+    if ! has_data_directory "$pid" && [ -z "$settings" ]; then
+        spare "$1" "its jobs are only in memory, and the new one rejects its settings. Correct them, and install again."
+        return
+    fi
+    listen_step=''
+    if would_shut_out_clients "$settings"; then
+        listen_step="Put \`listen = \"0.0.0.0\"\` or a narrower address at the top of $CONFIG"
+    fi
     if ! has_data_directory "$pid" && [ "$(jobs_in_memory "$settings")" != 0 ]; then
-        spare "$1" "its jobs are only in memory. $(steps_to_save_jobs "$settings")
+        spare "$1" "its jobs are only in memory.${listen_step:+ $listen_step, to keep the clients on other hosts.}" \
+            "If its settings ask for memory, remove that. $(steps_to_save_jobs "$settings")
     systemctl restart $1"
-    elif would_shut_out_clients "$settings"; then
-        spare "$1" "the new one would admit only clients on this host. Put \`listen = \"0.0.0.0\"\` or a narrower" \
-            "address at the top of $CONFIG, and run \`systemctl restart $1\`."
+    elif [ -n "$listen_step" ]; then
+        spare "$1" "the new one would admit only clients on this host. $listen_step, and run \`systemctl restart $1\`."
     fi
 }
 
@@ -70,7 +78,7 @@ jobs_in_memory() {
 
 steps_to_save_jobs() {
     cat <<END
-To save them, stop your producers and workers, and run these commands:
+To save the jobs, stop your producers and workers, and run these commands:
     systemd-run --unit keep --uid beanpole beanpole -p 0 -z $(setting job_size_max "$1") -b /var/lib/beanpole
     timeout 60 sh -c 'until beanpole health --ready -b /var/lib/beanpole; do sleep 1; done'
     beanpole move --from $(client_address "$1") -b /var/lib/beanpole

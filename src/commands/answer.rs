@@ -15,7 +15,7 @@ pub(super) enum CommandError {
     Config(#[from] ConfigError),
     /// No data directory is given.
     #[error(
-        "no member specified: this host has neither a member nor saved credentials. Repeat the command on a member. Or run `beanpole login` with a token from \
+        "no member specified: this user has neither a server on this host nor saved credentials. Repeat the command on a member. Or run `beanpole login` with a token from \
          `beanpole cluster invite --admin NAME`, or pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR"
     )]
     NoDirectory,

@@ -176,7 +176,7 @@ impl RemoteArguments {
                 let names = candidates.join(", or ");
                 return Err(exit::usage(format!(
                     "this command could be for {names}. Pass -b DIR for a server on this host, or --profile \
-                     {DEFAULT_PROFILE} for a login"
+                     {DEFAULT_PROFILE} if you mean a login. Delete a data directory that you no longer use"
                 )));
             }
             ([first, ..], Some(dir)) => exit::say_now(&format!(

@@ -50,7 +50,7 @@ struct Place {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// So is a member or a server on the default port that has crashed, which its user may not know yet.
+    /// So is a member that has crashed, because its unit is about to restart it.
     Running,
     Stopped,
     /// This user may not look.
@@ -80,7 +80,11 @@ impl Host {
         let is_login_distinct = self.has_login && !running.iter().any(|it| it.is_in_login);
         let is_unlocated =
             self.has_server_on_default_port && !running.iter().any(|it| it.has_default_port);
-        let stopped = self.stopped_members().filter(|it| !it.is_in_login);
+        // A server that has stopped must not hand its commands to another queue. But it does not stand in the way
+        // of a member or of the default port: someone may have typed `beanpole` once.
+        let has_main_server = running.iter().any(|it| it.is_member || it.has_default_port);
+        let counts = |it: &&Place| if it.is_member { !it.is_in_login } else { !has_main_server };
+        let stopped = self.places.iter().filter(|it| it.state == State::Stopped).filter(counts);
         let local = |place: &Place| Candidate::Local(place.dir.clone());
         (running.into_iter().map(local))
             .chain(is_login_distinct.then_some(Candidate::Login))
@@ -89,23 +93,20 @@ impl Host {
             .collect()
     }
 
-    /// The first candidate that can be asked. Without one, a directory about which the user gets a fitting error.
+    /// The first candidate that can be asked. Without one, a directory that may have a server.
     pub(super) fn first(&self) -> Option<Candidate> {
         let found = self.candidates().into_iter().find(|it| *it != Candidate::Unlocated);
         let hidden = self.places.iter().find(|it| it.state == State::Hidden);
-        found.or_else(|| hidden.or(self.places.first()).map(|it| Candidate::Local(it.dir.clone())))
+        found.or_else(|| hidden.map(|it| Candidate::Local(it.dir.clone())))
     }
 
     /// The data directory of a stopped member, if something that is no member takes its place.
     pub(super) fn bypassed_member(&self) -> Option<PathBuf> {
         let has_running_member =
             self.places.iter().any(|it| it.is_member && it.state == State::Running);
-        let stopped = self.stopped_members().next().filter(|_| !has_running_member)?.dir.clone();
+        let stopped = self.places.iter().find(|it| it.is_member && it.state == State::Stopped);
+        let stopped = stopped.filter(|_| !has_running_member)?.dir.clone();
         (self.first() != Some(Candidate::Local(stopped.clone()))).then_some(stopped)
-    }
-
-    fn stopped_members(&self) -> impl Iterator<Item = &Place> {
-        self.places.iter().filter(|it| it.is_member && it.state == State::Stopped)
     }
 }
 
@@ -118,7 +119,7 @@ impl Place {
             port.is_ok_and(|it| it.bytes == format!("{PORT_DEFAULT}\n").as_bytes());
         let socket = dir.join(SOCKET_NAME);
         let state = match socket.try_exists() {
-            Ok(true) if is_member || has_default_port || !is_stale(&socket) => State::Running,
+            Ok(true) if is_member || !is_stale(&socket) => State::Running,
             Ok(_) if is_member || dir.join("identity").exists() => State::Stopped,
             Ok(_) => return None,
             Err(_) => State::Hidden,
@@ -207,11 +208,14 @@ mod tests {
         for (words, first, count, bypassed) in [
             ("", "", 0, ""),
             ("11300 port", "11300", 1, ""),
-            ("stopped", "stopped", 0, ""),
+            ("stopped", "stopped", 1, ""),
             ("hidden port", "hidden", 1, ""),
             ("hidden 11300 port", "11300", 1, ""),
             ("login", "login", 1, ""),
-            ("stopped login", "login", 1, ""),
+            ("stopped login", "login", 2, ""),
+            ("stopped-11300 11400", "11400", 2, ""),
+            ("11300 stopped-11400 port", "11300", 1, ""),
+            ("member stopped-11300", "member", 1, ""),
             ("hidden login", "login", 1, ""),
             ("11300 port login", "11300", 2, ""),
             ("port login", "login", 2, ""),

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::connection::{HEADING, LocalArguments, RemoteArguments, block_on};
+use super::connection::{HEADING, LocalArguments, Purpose, RemoteArguments, block_on};
 use super::exit::{
     EXIT_NOBODY, Step, end, keep_files_private, print, request_failed, succeed_if, usage,
 };
@@ -119,6 +119,7 @@ impl Arguments {
             LocalArguments { config: self.probe.config.clone(), data_dir: self.data_dir.clone() };
         // Another member's answer would end a script's wait for this one.
         local.data_dir = self.remote.bypassed_member(&local).or(local.data_dir);
+        self.remote.check_guess(&local, Purpose::Vouch)?;
         let target = self.remote.find_target(&local).map_err(usage)?;
         let member = target.ok_or_else(|| usage(HealthError::NoAddress))?.member();
         let phase = block_on(Client(member).status()).map_err(request_failed)?.phase;

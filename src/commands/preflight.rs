@@ -2,7 +2,8 @@
 //!
 //! These are only warnings, because a configuration is often checked before its user and its volume exist.
 
-use std::net::{IpAddr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use nix::unistd::User;
@@ -15,31 +16,39 @@ use beanpole_system::chain::Chain;
 use beanpole_system::disk::RealDisk;
 use beanpole_wal::identity;
 
-/// Changes nothing, and binds no port, because the server may be running.
+/// Changes nothing, and binds none of its ports, because the server may be running.
 pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
+    let of_dir =
+        config.server.data_dir.iter().flat_map(|dir| obstacles_in(dir, config.server.must_exist));
+    for obstacle in obstacles(config, member_listen).into_iter().chain(of_dir) {
+        say(&format!("warning: the server would not start on this host: {obstacle}"));
+    }
+}
+
+/// Those outside of the data directory.
+pub(super) fn obstacles(config: &Config, member_listen: Option<&String>) -> Vec<String> {
     let mut found = Vec::new();
     if let Some(name) = config.user.as_ref().filter(|it| matches!(User::from_name(it), Ok(None))) {
         found.push(format!("the user {name} does not exist"));
-    }
-    if let Some(dir) = &config.server.data_dir {
-        if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
-            found.push(format!("{} is not a directory", file.display()));
-        } else {
-            found.extend(obstacles_in(dir, config.server.must_exist));
-        }
     }
     let listeners = listeners(config, member_listen);
     for (at, (key, address)) in listeners.iter().enumerate() {
         if let Some((other, _)) = listeners[..at].iter().find(|it| collide(it.1, *address)) {
             found.push(format!("{other} and {key} both use port {}", address.port()));
         }
+        if UdpSocket::bind((address.ip(), 0))
+            .is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable)
+        {
+            found.push(format!("{key} has {}, which is not an address of this host", address.ip()));
+        }
     }
-    for obstacle in found {
-        say(&format!("warning: the server would not start on this host: {obstacle}"));
-    }
+    found
 }
 
 fn obstacles_in(dir: &Path, must_exist: bool) -> Vec<String> {
+    if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
+        return vec![format!("{} is not a directory", file.display())];
+    }
     let mut found = Vec::new();
     let Ok(is_there) = identity::is_there(&RealDisk, dir) else { return found };
     let opened = match is_there {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::preflight;
 use beanpole_config::{Config, Loaded, Settings, read_declaration};
 use beanpole_server::SettingsCheck;
 
@@ -43,7 +44,10 @@ impl SettingsCheck for Reread {
             {
                 Some("its settings no longer name the data directory that has its jobs".to_owned())
             }
-            Ok(_) => None,
+            Ok(Loaded { config, .. }) => {
+                let member_listen = config.server.cluster.as_ref().map(|it| &it.listen);
+                preflight::obstacles(&config, member_listen).into_iter().next()
+            }
         }
     }
 }

@@ -207,7 +207,7 @@ fn cron_learns_of_puts_that_are_refused_for_a_minute_but_not_of_a_burst() {
     let servers = [(); 3].map(|()| Machine::created(""));
     let [(full, _), (draining, process), (healthy, _)] = &servers;
     let check = |member: &Machine| member.run("cluster status --fail-on problem");
-    let [mut producer, _] = [full, healthy].map(|member| {
+    let [mut producer, mut careless] = [full, healthy].map(|member| {
         member.output("tube set default max_jobs=1");
         let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
         client.put("0 0 60", b"x").unwrap();
@@ -220,12 +220,17 @@ fn cron_learns_of_puts_that_are_refused_for_a_minute_but_not_of_a_burst() {
         wait_until(reason, 4 * PATIENCE, || {
             sleep(Duration::from_secs(1));
             producer.put("0 0 60", b"x").unwrap();
+            // Some jobs of a healthy shop are too big.
+            assert_eq!(careless.put("0 0 60", &[0; 70_000]).unwrap(), "JOB_TOO_BIG");
+            healthy.output("tube put other x");
             check(member).code == Some(1)
         });
         let summary =
             format!("(puts-refused): member 1 has refused puts for over a minute: {reason}\n");
         assert!(check(member).stdout.contains(&summary), "{:?}", check(member));
     }
+    sleep(Duration::from_secs(2));
+    careless.put("0 0 60", &[0; 70_000]).unwrap();
     assert_eq!(check(healthy).code, Some(0));
 }
 

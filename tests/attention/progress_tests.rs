@@ -192,3 +192,14 @@ fn a_compaction_that_keeps_failing_is_a_problem_until_one_succeeds() {
     assert!(was_listed, "{}", member.log());
     wait_until("the problem has ended", 3 * PATIENCE, || !is_listed());
 }
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_deleted_socket_is_a_problem() {
+    let host = Machine::new();
+    let _server = host.serve("-l unix:socket", "ready, listening");
+    host.output(CHECK);
+    fs::remove_file(host.path("socket")).unwrap();
+    let summary = until_problem(&host, PATIENCE, || {});
+    assert!(summary.contains("(socket)"), "{summary}");
+}

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use beanpole_testbed::Hosts;
@@ -70,11 +70,14 @@ fn each_address_has_its_own_jobs_unless_they_are_only_in_memory() {
         drop(host.start(&line, READY));
         assert!(host.log().contains("in memory only") && !host.path("beanpole").exists(), "{line}");
     }
-    let lines = [&format!("-p {port} --config empty.toml"), "-l unix:one", "-l unix:two"];
-    for expected in [1, 2] {
-        for line in lines {
+    symlink(".", host.path("link")).unwrap();
+    for (expected, dir) in [(1, ""), (2, "link/")] {
+        let sockets = ["one", "two"].map(|name| format!("-l unix:{dir}{name}"));
+        for line in [format!("-p {port} --config empty.toml")].iter().chain(&sockets) {
             let mut server = host.start(line, READY);
-            host.output("tube put mail hello");
+            let log = host.log();
+            let (_, stored) = log.lines().next().unwrap().split_once("stored in ").unwrap();
+            host.output(&format!("tube put mail hello -b {stored}"));
             assert_eq!(jobs(&host, ""), expected, "{line}");
             server.signal(rustix::process::Signal::TERM).expect("it runs");
             server.wait_for_end(PATIENCE).expect("it stops");
@@ -94,6 +97,15 @@ fn a_server_without_a_usable_home_names_both_ways_out() {
 }
 
 #[test]
+fn a_missing_home_is_not_created() {
+    let host = Machine::new();
+    let mut command = host.command("-l unix:socket");
+    command.env_remove("XDG_STATE_HOME").env("HOME", host.path("volume/ann"));
+    let ended = run_to_end(&mut command).expect("it ends");
+    assert!(ended.code == Some(10) && !host.path("volume").exists(), "{ended:?}");
+}
+
+#[test]
 fn a_change_does_not_choose_between_a_local_server_and_a_login() {
     let Some((hosts, [laptop, member])) = network() else { return };
     let create = format!("cluster create --address {} --foreground", hosts.address(1));
@@ -107,7 +119,7 @@ fn a_change_does_not_choose_between_a_local_server_and_a_login() {
     assert_eq!(put.stderr, format!("target: the cluster at {}:11390\n", hosts.address(1)));
 
     for server in ["-p 11300", "-l 127.0.0.1 -b jobs", "--in-memory", "-p 11400"] {
-        let _server = laptop.start(server, READY);
+        let running = laptop.start(server, READY);
         for line in [
             "tube clear * --yes",
             "tube pause mail",
@@ -117,6 +129,7 @@ fn a_change_does_not_choose_between_a_local_server_and_a_login() {
             "cluster limits --tubes 1",
             "cluster status --fail-on problem",
             "backup --to backup",
+            "health",
             "move --to 127.0.0.1:11300",
         ] {
             let ended = laptop.run(line);
@@ -124,11 +137,15 @@ fn a_change_does_not_choose_between_a_local_server_and_a_login() {
             assert!(ended.code == Some(5) && names_both, "{server}, {line}: {ended:?}");
         }
         assert!(laptop.run("tube list").stderr.contains(" is used, not "), "{server}");
-        drop(fs::remove_dir_all(laptop.path("beanpole/servers/11300")));
+        drop(running);
+        if fs::exists(laptop.path("beanpole/servers")).unwrap() {
+            assert_eq!(laptop.run("tube clear * --yes").code, Some(5), "{server} has stopped");
+            fs::remove_dir_all(laptop.path("beanpole/servers")).unwrap();
+        }
     }
     assert_eq!(jobs(&laptop, "--profile default"), 2);
 
-    // An agent has the default port too, but is no server. The server on the other port has been killed.
+    // An agent has the default port too, but is no server.
     let token = member.invite("--agent app --allow put=*");
     let _agent = laptop.start(&format!("agent --join {token} --foreground"), READY);
     laptop.output("tube clear * --yes");

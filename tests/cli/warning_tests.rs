@@ -25,6 +25,7 @@ fn a_check_names_what_would_fail_or_be_exposed() {
         fs::write(host.path(file), "x").unwrap();
     }
     for (common, risky, safe, words) in [
+        ("-l", "192.0.2.1", "127.0.0.2", "192.0.2.1, which is not an address of this host"),
         ("-b", "damaged", "new", "damaged/identity"),
         ("-b", "lost", "new", "lost/identity"),
         ("-u", "no-such-user", "root", "the user no-such-user does not exist"),

@@ -69,6 +69,8 @@ kinds! {
         MemoryFull = "memory-full",
         /// A member has no file descriptor for another client.
         OpenFiles = "open-files",
+        /// A member's Unix socket for clients has been deleted.
+        Socket = "socket",
         /// A member does not know the time zone of a schedule.
         Schedule = "schedule",
         /// A member keeps crashing soon after its start.
@@ -83,7 +85,7 @@ kinds! {
         Transfer = "transfer",
         /// A job keeps losing its worker, and no rule will end that.
         PoisonJob = "poison-job",
-        /// Jobs wait, and no worker has run any job for ten minutes.
+        /// Jobs wait, and there has been no worker for ten minutes.
         Stalled = "stalled",
         /// Empty peers have formed this cluster in the place of another one.
         QueueReplaced = "queue-replaced",

@@ -23,7 +23,8 @@ pub fn default_data_dir(listen: &Address) -> Result<PathBuf, ConfigError> {
         Address::Tcp { port, .. } => port.to_string(),
         // The path itself would make that of the admin socket too long.
         Address::Unix(path) => {
-            let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+            let dir = path.with_file_name(".").canonicalize().unwrap_or_default();
+            let path = dir.join(path.file_name().unwrap_or_default());
             format!("unix-{:08x}", crc32fast::hash(path.as_os_str().as_encoded_bytes()))
         }
     };

@@ -44,6 +44,10 @@ pub(super) fn of_settings(
              on 127.0.0.1 behind a reverse proxy with HTTPS"
         ));
     }
+    if config.console && config.console_password.is_none() && config.server.data_dir.is_none() {
+        let text = "nobody can log in to the console: without a data directory, it needs --console-password";
+        warnings.push(text.to_owned());
+    }
     if config.server.data_dir.is_none() && config.server.sync != SyncPolicy::Always {
         warnings.push("-f and -F have no effect, because the jobs are only in memory".to_owned());
     }

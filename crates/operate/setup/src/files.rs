@@ -127,10 +127,13 @@ pub fn create_dir(dir: &Path) -> Result<(), SetupError> {
 ///
 /// As [`named_path::check`].
 pub fn check_new_dir(dir: &Path) -> io::Result<()> {
-    match state_dir("").is_some_and(|state| dir.starts_with(state)) {
-        true => named_path::require_mounted(dir),
-        false => named_path::check(dir),
-    }
+    let Some(state) = state_dir("").filter(|state| dir.starts_with(state)) else {
+        return named_path::check(dir);
+    };
+    // A missing home is as likely to be on an absent volume as any other missing parent.
+    let home = std::env::home_dir().filter(|home| state.starts_with(home));
+    let top = home.map_or_else(|| state.with_file_name(""), |home| home.join(".local"));
+    named_path::check(&top).and_then(|()| named_path::require_mounted(dir))
 }
 
 pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {

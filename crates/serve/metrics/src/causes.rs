@@ -170,8 +170,9 @@ impl RefusalCounters {
         tally.puts = tally.puts.saturating_add(puts.into());
         tally.last_tube = None;
         tally.last_at = self.clock.boot_nanos();
-        // A key is in use only because its job was accepted.
-        if puts > 0 && cause != Cause::KeyInUse {
+        // These say nothing about the next put.
+        let is_about_one_put = matches!(cause, Cause::KeyInUse | Cause::JobSize | Cause::Malformed);
+        if puts > 0 && !is_about_one_put {
             let now = Duration::from_nanos(tally.last_at);
             tally.put_streak.add(now);
         }

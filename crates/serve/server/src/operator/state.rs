@@ -43,6 +43,8 @@ pub(super) struct Survey {
     pub(super) is_stalled: bool,
     /// They are missing or damaged.
     pub(super) lacks_key_files: bool,
+    /// The Unix socket for clients has been deleted.
+    pub(super) lacks_socket: bool,
     /// A time zone that a schedule names, and this member does not know.
     pub(super) unknown_zone: Option<String>,
     /// The members that are reachable, but have not caught up for a while. Only the leader knows them.

@@ -33,6 +33,7 @@ impl Operator {
             .chain(self.reload_problem(member))
             .chain(self.memory_problem(member))
             .chain(self.open_files_problem(member))
+            .chain(self.socket_problem(member))
             .chain(self.schedule_problem(member))
             .chain(self.crash_loop_problem(member))
             .chain(self.key_files_problem(member))
@@ -165,6 +166,14 @@ impl Operator {
         let text = || format!("member {member} has no file descriptors for more clients");
         let fix = "raise its open file limit (LimitNOFILE or ulimit -n), or close clients";
         self.server.slots.are_exhausted().then(|| ProblemKind::OpenFiles.found(text(), fix))
+    }
+
+    fn socket_problem(&self, member: u64) -> Option<Problem> {
+        let text = || {
+            format!("the Unix socket of member {member} is gone, so no client can connect to it")
+        };
+        let fix = "restart that member, and keep its socket where nothing deletes it";
+        self.survey.lock().lacks_socket.then(|| ProblemKind::Socket.found(text(), fix))
     }
 
     fn schedule_problem(&self, member: u64) -> Option<Problem> {

@@ -1,6 +1,7 @@
 //! The checks for problems and advice that read all tubes or schedules, or need several looks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use beanpole_coordination::schedule::{Schedule, ScheduleError};
 use beanpole_protocol::CommandName;
 use beanpole_protocol::admin::{Contact, MemberStatus, Role};
 use beanpole_queue::{LogicalTime, Queue, TubeId, TubeStats};
+use beanpole_system::offload;
 
 const INTERVAL: Duration = Duration::from_secs(15);
 
@@ -63,7 +65,9 @@ impl Operator {
             let (counters, now) =
                 (self.member.read(|queue, _| queue.counters()), self.server.uptime());
             let refusing_all = refused_puts.survey(counters.total_jobs, self.refused_puts(), now);
-            let is_idle = !neglected.is_empty() && counters.current_jobs_reserved == 0;
+            // Beside a worker, a waiting job may be a leftover in a tube that nobody uses.
+            let has_workers = counters.current_workers > 0 || counters.current_jobs_reserved > 0;
+            let is_idle = !neglected.is_empty() && !has_workers;
             let deletes = counters.commands[CommandName::Delete as usize];
             {
                 let mut survey = self.survey.lock();
@@ -75,12 +79,22 @@ impl Operator {
                 (survey.unknown_zone, survey.lagging) = (unknown_zone, lagging);
             }
             self.look_for_key_files().await;
+            self.look_for_socket().await;
             self.note_regained_redundancy().await;
             for kind in count_in_a_row(&mut unneeded, self.unneeded_dismissals(), UNNEEDED_SURVEYS)
             {
                 self.end_dismissal(kind).await;
             }
         }
+    }
+
+    /// A cleaner of temporary files may delete it. The server then hears nothing of the clients that fail.
+    async fn look_for_socket(&self) {
+        let Some(path) = self.client_address.strip_prefix("unix:").map(PathBuf::from) else {
+            return;
+        };
+        let is_missing = offload::blocking(move || matches!(path.try_exists(), Ok(false))).await;
+        self.survey.lock().lacks_socket = is_missing;
     }
 
     /// The totals by reason. A key is in use only because its job was accepted.
