@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use clap::Args;
 
@@ -162,7 +162,9 @@ impl RemoteArguments {
         let found = self.find_target(local).map_err(exit::usage)?;
         let target = found.ok_or_else(|| exit::usage(CommandError::NoDirectory))?;
         if purpose == Purpose::Change && !local.names_member() && !self.names_remote() {
-            exit::say_now(&format!("target: {target}"));
+            // A long command finds its target again, to get the newest members and certificates.
+            static PRINTED: Once = Once::new();
+            PRINTED.call_once(|| exit::say_now(&format!("target: {target}")));
         }
         Ok(target)
     }
