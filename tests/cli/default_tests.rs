@@ -44,7 +44,8 @@ fn a_server_without_options_is_durable_and_private() {
     let Some((hosts, [host, other])) = network() else { return };
     let dir = host.path("beanpole/servers/11300");
     let mut server = start_without_options(&host);
-    let first_lines = host.log().lines().take(2).collect::<String>();
+    let first_lines =
+        host.log().lines().filter(|it| it.contains("INFO")).take(2).collect::<String>();
     assert!(first_lines.contains(dir.to_str().unwrap()), "{first_lines}");
     assert!(first_lines.contains("-l 0.0.0.0"), "{first_lines}");
     let put = host.run("tube put mail hello");
@@ -76,7 +77,7 @@ fn each_address_has_its_own_jobs_unless_they_are_only_in_memory() {
         for line in [format!("-p {port} --config empty.toml")].iter().chain(&sockets) {
             let mut server = host.start(line, READY);
             let log = host.log();
-            let (_, stored) = log.lines().next().unwrap().split_once("stored in ").unwrap();
+            let (_, stored) = log.lines().find_map(|it| it.split_once("stored in ")).unwrap();
             host.output(&format!("tube put mail hello -b {stored}"));
             assert_eq!(jobs(&host, ""), expected, "{line}");
             server.signal(rustix::process::Signal::TERM).expect("it runs");
