@@ -1,5 +1,6 @@
 //! People at the console: Chromium does what they would do, with `browser.js`.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ const JOBS: u64 = 50_000;
 
 /// More jobs than the page of a stranger tries to put.
 const STRANGER_JOBS_MAX: usize = 16;
+const STRANGER_VISITS_MAX: usize = 5;
 
 /// Chromium, driven by a scenario of the script.
 pub(crate) struct Person {
@@ -267,6 +269,12 @@ fn a_page_of_another_origin_puts_jobs_into_beanstalkd_but_not_into_a_server_or_a
         Target::Beanstalkd,
         ServerOptions { transport: Transport::Tcp, ..Default::default() },
     );
-    let jobs = jobs_from_a_stranger(beanstalkd.port().expect("it listens on TCP"));
-    assert_eq!(jobs.expect("the browser was there"), ["fetch", "form", "beacon"]);
+    let (port, mut ways) = (beanstalkd.port().expect("it listens on TCP"), BTreeSet::new());
+    // The browser resets the connection at the first reply, which can be before beanstalkd has read the put.
+    for _ in 0..STRANGER_VISITS_MAX {
+        if ways.len() < 3 {
+            ways.extend(jobs_from_a_stranger(port).expect("the browser was there"));
+        }
+    }
+    assert_eq!(Vec::from_iter(ways), ["beacon", "fetch", "form"]);
 }
