@@ -21,6 +21,10 @@ pub const LEASE_MILLIS_MIN: u32 = 1_000;
 /// The longest lease, milliseconds.
 pub const LEASE_MILLIS_MAX: u32 = 60_000;
 
+/// The lease of a client whose user has chosen none, milliseconds. From level 7, silence does not take its jobs before their
+/// TTR. It is a valid lease, so that members of every release accept it, and one that no whole number of seconds gives.
+pub const LEASE_MILLIS_UNSET: u32 = 10_001;
+
 /// The greatest number of a command. A million commands a second reach it after 146,000 years.
 pub const COMMAND_NUMBER_MAX: u64 = 1 << 62;
 

@@ -25,8 +25,8 @@ pub use encode::encode_reply_head;
 pub use error::FrameError;
 pub use frame::{
     ANSWERED_OPEN_IF_LOST, COMMAND_NUMBER_MAX, ChannelNumber, ClientFrame, EARLY_REPLIES_MAX,
-    KEPT_REPLIES_MAX, LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, MemberFrame, TRUNK_VERSION,
-    TRUNK_VERSION_EARLY,
+    KEPT_REPLIES_MAX, LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, LEASE_MILLIS_UNSET, MemberFrame,
+    TRUNK_VERSION, TRUNK_VERSION_EARLY,
 };
 pub use local_answer::LocalAnswer;
 pub use note::Note;

@@ -151,6 +151,10 @@ bugs! {
         "a queue that is loaded from a checkpoint starts its rate limits afresh";
     RescopeIgnored, "rescope-ignored", "Q19",
         "a resumed wait keeps its old permissions for the tubes of a pool";
+    SilenceFreesJobs, "silence-frees-jobs", "Q17",
+        "a silent agent loses its jobs before their TTR, although it has no `--lease`";
+    TimeNotCharged, "time-not-charged", "Q17",
+        "a pool charges a slow job no more than a quick one";
     ShareIgnoresWeight, "share-ignores-weight", "Q17",
         "a pool that shares its workers gives each tube as many, whatever its weight";
 

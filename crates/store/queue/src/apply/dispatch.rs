@@ -56,7 +56,7 @@ impl Queue {
             Part::EndOverruns { jobs } => self.end_overruns(jobs, work),
             Part::Remove { member } => self.remove_member(*member, work),
             Part::Limits { change } => self.change_limits(*change, work),
-            Part::Level { level } => self.raise_level(*level),
+            Part::Level { level } => self.raise_level(*level, work),
             // `run_due_work` has handled it, before any timer fired.
             Part::Returned | Part::LockedOut => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
@@ -197,7 +197,7 @@ impl Queue {
     /// # Panics
     ///
     /// If this version does not know the level. The leader raises it only when all members know it.
-    pub(super) fn raise_level(&mut self, level: Level) {
+    pub(super) fn raise_level(&mut self, level: Level, work: &mut Work) {
         assert!(level <= Level::NEWEST, "{level:?} is in force, known is {:?}", Level::NEWEST);
         if level > self.level {
             if self.level < Level::OPERATOR_PAUSES && level >= Level::OPERATOR_PAUSES {
@@ -206,8 +206,14 @@ impl Queue {
             if self.level < Level::EXPIRED_SESSIONS && level >= Level::EXPIRED_SESSIONS {
                 self.begin_recording_expiries();
             }
-            self.level = level;
+            let before = std::mem::replace(&mut self.level, level);
             self.running_digest.add_level(level);
+            if before < Level::INHERITED_RULES && level >= Level::INHERITED_RULES {
+                self.begin_inheriting_rules(work);
+            }
+            if before < Level::TIME_SHARES && level >= Level::TIME_SHARES {
+                self.begin_sharing_time();
+            }
         }
     }
 

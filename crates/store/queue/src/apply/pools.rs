@@ -44,6 +44,8 @@ impl Queue {
         }
     }
 
+    pub(super) fn begin_sharing_time(&mut self) {}
+
     fn pool_names(&self) -> BTreeSet<TubeName> {
         self.rules_in_use().filter_map(TubeRules::pool).cloned().collect()
     }

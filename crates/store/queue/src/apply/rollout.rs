@@ -32,6 +32,8 @@ impl Queue {
         self.rollout.is_some()
     }
 
+    pub(super) fn begin_inheriting_rules(&mut self, _work: &mut Work) {}
+
     /// Changes the rules of a pattern.
     pub(super) fn set_rules(
         &mut self,
