@@ -93,6 +93,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("tube clear", &["mail --older-than 7d --dry-run"]),
     ("tube kick", &["mail --state delayed"]),
     ("tube bury", &["--id 4711"]),
+    ("tube release", &["--id 4711"]),
     ("tube move", &["mail --to mail.later --contains Newsletter"]),
     ("tube copy", &["--id 4711 --to debug"]),
     ("console", &["", "--listen 8080"]),

@@ -68,6 +68,29 @@ fn a_job_that_keeps_killing_its_worker_is_a_problem_until_the_named_rule_is_set(
 
 #[test]
 #[ignore = "long: .ci/run attention"]
+fn a_hung_job_that_blocks_its_tube_is_a_problem_until_the_named_command_releases_it() {
+    let (member, _server) = Machine::created("");
+    member.output("tube set default max_reserved=1");
+    let (mut stuck, mut other) = (client(&member), client(&member));
+    (0..2).for_each(|_| _ = stuck.put("0 0 1", b"x").unwrap());
+    stuck.expect_prefix("reserve", "RESERVED 1");
+    let summary = until_problem(&member, Duration::from_mins(3), || {});
+    assert!(summary.contains("(hung-job): job 1 seems to hang"), "{summary}");
+    assert_eq!(other.ask("reserve-with-timeout 0").unwrap(), "TIMED_OUT");
+
+    let status = member.run(CHECK).stdout;
+    let mut commands = status.split('`').filter_map(|it| it.strip_prefix("beanpole tube release"));
+    let release = format!("tube release{} --yes", commands.next().unwrap());
+    assert!(member.output(&release).contains("jobs released: 1"));
+    for id in [1, 2] {
+        other.expect_prefix("reserve-with-timeout 0", &format!("RESERVED {id}"));
+        other.expect_prefix(&format!("delete {id}"), "DELETED");
+    }
+    wait_until("the problem has ended", PATIENCE, || member.run(CHECK).code == Some(0));
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
 fn rare_puts_that_are_all_refused_are_a_problem_until_one_is_accepted() {
     let (member, _server) = Machine::created("");
     member.output("tube set default max_jobs=1");

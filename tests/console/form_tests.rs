@@ -163,6 +163,21 @@ fn a_deletion_applies_only_to_jobs_as_they_were_confirmed() {
 }
 
 #[test]
+fn a_release_takes_a_job_only_from_the_worker_that_had_it_at_the_question() {
+    let mut scene = Scene::new();
+    put(&mut scene.server, "mail", b"x").expect("a reply");
+    let (mut stuck, mut next) = (scene.server.connect(), scene.server.connect());
+    stuck.expect_prefix("reserve-job 1", "RESERVED");
+    assert!(scene.visitor.get("/job?id=1").body.contains(r#"value="release""#));
+    let release = scene.form("/act?do=release&job=1", "/act");
+    assert!(act(&scene.visitor, &release.to_string()).contains("Done: 1 job"));
+    assert_eq!(scene.stats("stats-job 1", ["state", "timeouts"]), ["ready", "0"]);
+    next.expect_prefix("reserve-job 1", "RESERVED");
+    scene.submit("/act", &release, 409);
+    next.expect_prefix("touch 1", "TOUCHED");
+}
+
+#[test]
 fn every_duration_field_takes_units() {
     let mut scene = Scene::new();
     let form = scene.form("/put?tube=mail", "/put").with("body", "typed").with("ttr", "10 min");

@@ -85,6 +85,8 @@ kinds! {
         Transfer = "transfer",
         /// A job keeps losing its worker, and no rule will end that.
         PoisonJob = "poison-job",
+        /// Jobs that hang use up a `max_reserved`, so that others cannot run.
+        HungJob = "hung-job",
         /// Jobs wait, and there has been no worker for ten minutes.
         Stalled = "stalled",
         /// Empty peers have formed this cluster in the place of another one.

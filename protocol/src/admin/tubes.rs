@@ -365,13 +365,16 @@ pub enum JobChange {
         /// The tube for jobs whose origin is unknown. Without it they are skipped.
         unknown_to: Option<String>,
     },
+    /// Reserved ones are taken from their workers, and become ready.
+    Release,
 }
 
 impl JobChange {
     /// The states of the jobs that it changes.
     pub fn states(&self) -> &'static [JobState] {
-        use JobState::{Buried, Delayed, Ready};
+        use JobState::{Buried, Delayed, Ready, Reserved};
         match self {
+            Self::Release => &[Reserved],
             Self::Kick => &[Delayed, Buried],
             Self::Bury => &[Ready, Delayed],
             Self::Delete | Self::MoveTo(_) | Self::CopyTo(_) | Self::Retry { .. } => {
@@ -381,7 +384,7 @@ impl JobChange {
     }
 }
 
-/// A change of jobs. Reserved ones are left alone.
+/// A change of jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct JobChangeRequest {
     /// The jobs.

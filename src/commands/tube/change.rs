@@ -1,4 +1,4 @@
-//! `tube clear`, `kick`, `bury`, `move` and `copy`. They change jobs step by step, after saying how many and asking.
+//! `tube clear`, `kick`, `bury`, `release`, `move` and `copy`. They change jobs step by step, after saying how many and asking.
 
 use std::io::{IsTerminal, stdin};
 use std::num::NonZeroU32;
@@ -32,7 +32,7 @@ const STEPS_PER_SECOND: u32 = 10;
 
 pub(super) const DRY_RUN_HELP: &str = "Only count the jobs that would be changed";
 
-/// The arguments of `clear`, `kick` and `bury`.
+/// The arguments of `clear`, `kick`, `bury` and `release`.
 #[derive(Debug, Args)]
 pub(super) struct Change {
     /// Jobs of these tubes
@@ -133,6 +133,11 @@ pub(super) async fn change(
     let selection = changeable(selection, &change)?;
     warn_of_failed_jobs(member, &selection, &change).await;
     warn_of_job_id(member, &selection).await;
+    if change == JobChange::Release {
+        say(
+            "warning: this does not stop a worker. If it is still running its job, the job runs twice\n",
+        );
+    }
     let done = done(&change);
     if is_dry_run {
         let count = count(member, &selection, &change).await?;
@@ -336,6 +341,7 @@ fn done(change: &JobChange) -> String {
         JobChange::Delete => "deleted".to_owned(),
         JobChange::Kick => "kicked".to_owned(),
         JobChange::Bury => "buried".to_owned(),
+        JobChange::Release => "released".to_owned(),
         JobChange::Retry { .. } => "retried".to_owned(),
         JobChange::MoveTo(tube) => format!("moved to {tube}"),
         JobChange::CopyTo(tube) => format!("copied to {tube}"),

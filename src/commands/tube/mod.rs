@@ -65,6 +65,8 @@ enum Command {
     Kick(change::Change),
     /// Bury ready and delayed jobs
     Bury(change::Change),
+    /// Take reserved jobs from stuck workers, and make them ready
+    Release(change::Change),
     /// Move jobs to another tube
     Move(change::ToTube),
     /// Put copies of jobs into another tube
@@ -122,7 +124,9 @@ impl Command {
             Self::List(it) => it.tubes.as_ref(),
             Self::Jobs(it) => it.tubes.as_ref(),
             Self::Search(it) => it.tubes.as_ref(),
-            Self::Clear(it) | Self::Kick(it) | Self::Bury(it) => it.tubes.as_ref(),
+            Self::Clear(it) | Self::Kick(it) | Self::Bury(it) | Self::Release(it) => {
+                it.tubes.as_ref()
+            }
             Self::Move(it) | Self::Copy(it) => it.jobs.tubes.as_ref(),
             Self::Finished(it) => it.tubes.as_ref(),
             Self::Failed(it) => it.tubes.as_ref(),
@@ -157,6 +161,7 @@ impl Command {
             Self::Clear(it) => Answer::Change(it.run(member, JobChange::Delete).await?),
             Self::Kick(it) => Answer::Change(it.run(member, JobChange::Kick).await?),
             Self::Bury(it) => Answer::Change(it.run(member, JobChange::Bury).await?),
+            Self::Release(it) => Answer::Change(it.run(member, JobChange::Release).await?),
             Self::Move(it) => Answer::Change(it.run(member, JobChange::MoveTo).await?),
             Self::Copy(it) => Answer::Change(it.run(member, JobChange::CopyTo).await?),
             Self::Put(it) => Answer::Reply(it.run(member).await?),

@@ -41,7 +41,12 @@ impl End {
 pub fn is_end(op: &Op) -> bool {
     matches!(
         op.action,
-        Action::Close | Action::Leave | Action::End { .. } | Action::Detach | Action::StopWaiting
+        Action::Close
+            | Action::Leave
+            | Action::End { .. }
+            | Action::Detach
+            | Action::Disconnect
+            | Action::StopWaiting
     )
 }
 

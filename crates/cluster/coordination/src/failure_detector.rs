@@ -20,8 +20,11 @@ const DIGESTS_MAX: usize = 32;
 /// ticks.
 const REPEAT_TICKS: u64 = 10;
 
-/// The longest lease of a session. An agent that is alive has left a silent member by then.
-const SESSION_LEASE_MAX: Duration = Duration::from_secs(60);
+/// The leased sessions of a member that is silent for this long are detached, as are those of a silent trunk.
+const SESSIONS_SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The workers of a member that is silent for this long no longer count as alive.
+const WORKERS_SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// What the leader has heard of each member.
 #[derive(Debug)]
@@ -302,12 +305,13 @@ impl FailureDetector {
         }
     }
 
-    /// Whether `member` has been silent for so long that its workers no longer count as connected.
-    pub fn has_lost_workers(&self, member: u64, tick: u64) -> bool {
-        let members = self.members.lock();
-        members
-            .get(&member)
-            .is_some_and(|seen| self.unleased_for(seen, tick) > ticks(SESSION_LEASE_MAX))
+    /// The record that applies the holding rule to the clients of a silent member, if one is missing. It may visit all sessions.
+    pub fn record_on_clients(&self, member: MemberId, queue: &Queue, tick: u64) -> Option<Part> {
+        let silence = self.unleased_for(self.members.lock().get(&member.0)?, tick);
+        let exceeds = |limit| silence > ticks(limit);
+        let detachment = queue.detachment_at(member).filter(|_| exceeds(SESSIONS_SILENCE_MAX));
+        detachment
+            .or_else(|| exceeds(WORKERS_SILENCE_MAX).then(|| queue.end_of_overruns_at(member))?)
     }
 
     /// The record on `member` that is missing in the log, if any. `members_now` are in the cluster.

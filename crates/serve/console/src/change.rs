@@ -18,6 +18,7 @@ use beanpole_protocol::admin::{
 pub(super) enum Verb {
     Kick,
     Bury,
+    Release,
     Move,
     Copy,
     Delete,
@@ -56,6 +57,7 @@ impl Verb {
         match self {
             Self::Kick => JobChange::Kick,
             Self::Bury => JobChange::Bury,
+            Self::Release => JobChange::Release,
             Self::Move => JobChange::MoveTo(to.to_owned()),
             Self::Copy => JobChange::CopyTo(to.to_owned()),
             Self::Purge => JobChange::Delete,

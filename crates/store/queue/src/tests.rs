@@ -8,7 +8,7 @@
 //! - `! open = ...`: the member begins a new incarnation, `! open 2000` leaves the earlier ones a
 //!   grace in
 //!   milliseconds;
-//! - `! end`, `! silent`, `! heard` and `! remove`: what the log says of the member;
+//! - `! end`, `! silent`, `! heard`, `! detach-sessions` and `! remove`: what the log says of the member;
 //! - `! level 2`: all members know this level;
 //! - `! rules mail max_failures=3 expire=1h`: the rules for a pattern of tubes, set in minute 1000;
 //! - `! scheduled mail 1001`: the schedule of a tube has its turn in that minute;
@@ -33,6 +33,7 @@ mod early;
 mod expiry;
 mod failed;
 mod golden;
+mod holding;
 mod keys;
 mod leased;
 mod ledger;

@@ -82,6 +82,7 @@ fn parts() -> Vec<(&'static str, Payload)> {
             "end of overruns",
             batch(vec![Part::EndOverruns { jobs: vec![beanpole_queue::JobId(7)] }]),
         ),
+        ("detach sessions", batch(vec![Part::DetachSessions { member }])),
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
         ("rules", batch(vec![rules()])),
@@ -159,6 +160,7 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("close", does(Action::Close)),
         ("attach", does(Action::Attach { token, lease_millis: 60_000, answered: 16, opens: true })),
         ("detach", does(Action::Detach)),
+        ("disconnect", does(Action::Disconnect)),
         ("leave", does(Action::Leave)),
         ("early use", does(Action::Early(EarlyAction::Use { tube: tube() }))),
         ("early watch", does(Action::Early(EarlyAction::Watch { tube: tube() }))),
@@ -219,6 +221,7 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
     [
         ("operator deletes", OperatorAction::Delete { jobs: jobs() }),
         ("operator kicks", OperatorAction::Kick { jobs: jobs() }),
+        ("operator releases", OperatorAction::Release { jobs: jobs() }),
         ("operator buries", OperatorAction::Bury { jobs: jobs() }),
         ("operator moves", OperatorAction::Move { jobs: jobs(), to: tube() }),
         ("operator copies", OperatorAction::Copy { jobs: jobs(), to: tube() }),

@@ -23,9 +23,10 @@ use beanpole_protocol::admin::{
     JobChangeRequest, JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX,
 };
 
-const VERBS: [(&str, Verb); 6] = [
+const VERBS: [(&str, Verb); 7] = [
     ("kick", Verb::Kick),
     ("bury", Verb::Bury),
+    ("release", Verb::Release),
     ("move", Verb::Move),
     ("copy", Verb::Copy),
     ("delete", Verb::Delete),
@@ -131,7 +132,12 @@ impl Choice {
     /// What must still be true of a job when the change is confirmed. Without the tube, a deletion that is
     /// submitted twice would find the job in the trash, and delete it permanently.
     fn precondition(&self, job: &JobStatus) -> String {
-        let state = if self.verb.is_deletion() { words::state(job.state) } else { "" };
+        let state = match self.verb {
+            // Another worker may have reserved the job since.
+            Verb::Release => job.reserves.to_string(),
+            verb if verb.is_deletion() => words::state(job.state).to_owned(),
+            _ => String::new(),
+        };
         format!("{}:{}:{state}", job.id, job.tube)
     }
 
@@ -174,6 +180,11 @@ impl Choice {
         let text = match self.verb {
             Verb::Kick => "The jobs become ready for workers.",
             Verb::Bury => "The jobs are not delivered until they are kicked.",
+            Verb::Release => {
+                return "The jobs are taken from their workers, and become ready. This does not stop a worker: if it is \
+                        still running its job, the job runs twice."
+                    .to_owned();
+            }
             Verb::Move => "The jobs keep their state, priority, delay and TTR.",
             Verb::Copy => "The copies have the same body, priority, delay and TTR.",
             Verb::Purge => "The jobs are permanently deleted. This cannot be undone.",

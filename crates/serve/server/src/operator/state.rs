@@ -35,6 +35,8 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 pub(super) struct Survey {
     pub(super) has_neglected_tube: bool,
     pub(super) has_overdue_jobs: bool,
+    /// The id of a hung job that keeps others from running.
+    pub(super) blocking_job: Option<u64>,
     /// This member has been in drain mode for a minute.
     pub(super) keeps_draining: bool,
     /// Why this member has refused puts for a minute, while the cluster has accepted none.

@@ -54,6 +54,7 @@ impl Queue {
                 self.hear(*member, *incarnation, *is_heard, work);
             }
             Part::EndOverruns { jobs } => self.end_overruns(jobs, work),
+            Part::DetachSessions { member } => self.detach_sessions(*member, work),
             Part::Remove { member } => self.remove_member(*member, work),
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level, work),
@@ -231,6 +232,7 @@ impl Queue {
             Action::Rescope { .. } if planted::is(Bug::RescopeIgnored) => return,
             Action::Rescope { ref token, ref scope } => return self.rescope(token, scope),
             Action::Detach => return self.detach(connection),
+            Action::Disconnect => return self.disconnect(connection),
             Action::Early(ref early) => return self.apply_early(connection, op, early, work),
             Action::CancelledOpen => return work.outcomes.push((connection, Outcome::Detached)),
             Action::Attach { token, lease_millis, answered, opens } => {
@@ -338,6 +340,7 @@ impl Queue {
             | Action::Identify(_)
             | Action::CancelledOpen
             | Action::Rescope { .. }
+            | Action::Disconnect
             | Action::Detach => unreachable!("`apply_op` handles these"),
         })
     }

@@ -4,6 +4,7 @@
 //! or its member's incarnation ends, the session is *detached* and its lease starts to run. It
 //! keeps its tubes, its reservations and its position among the waiters, but gets no jobs. The
 //! session ends unless a client with its token attaches a new connection before the lease expires.
+//! If its user has chosen no lease, the session lasts beyond it for as long as the holding rule leaves it a job.
 //!
 //! The client numbers its ops. Their outcomes are stored, without bodies, until it acknowledges
 //! them, so a client that lost a reply can learn whether the command was applied. Late ops from the
@@ -18,18 +19,18 @@ use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::Reply;
-use beanpole_protocol::trunk::ANSWERED_OPEN_IF_LOST;
+use beanpole_protocol::trunk::{ANSWERED_OPEN_IF_LOST, LEASE_MILLIS_UNSET};
 
 use super::tube_rules::EndedBy;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
 use crate::level::Level;
-use crate::log::{Numbered, TokenHash, Turn};
+use crate::log::{Numbered, Part, TokenHash, Turn};
 use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::state::validation::NUMBER_MAX;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, ExpiredSessions, JobState, Lease, PersistedSession, Queue,
-    SessionState, Timer,
+    BlockedBy, Continuation, ExpiredSessions, JobState, Lease, Period, PersistedSession, Presence,
+    Queue, SessionState, Timer,
 };
 
 /// The arguments of an `Attach` op.
@@ -218,6 +219,37 @@ impl Queue {
         self.deadlines.add(until, Timer::Lease(id));
     }
 
+    /// Like [`Self::detach`], for a client whose process has ended.
+    pub(super) fn disconnect(&mut self, connection: SessionId) {
+        let Some(id) = self.leases.by_connection.get(&connection).copied() else { return };
+        let lease = self.session_mut(id).persisted.lease_mut();
+        // The end of any other lease means that the worker is gone. A resume sets the lease again.
+        lease.millis -= u32::from(lease.millis == LEASE_MILLIS_UNSET);
+        self.detach(connection);
+    }
+
+    /// The record that detaches the leased sessions of a silent member, if it has any.
+    pub fn detachment_at(&self, member: MemberId) -> Option<Part> {
+        let is_needed =
+            self.level >= Level::HOLDING_RULE && self.silent_connection(member).is_some();
+        is_needed.then_some(Part::DetachSessions { member })
+    }
+
+    /// Applies [`Part::DetachSessions`]. The leader proposes again what exceeds the quota.
+    pub(super) fn detach_sessions(&mut self, member: MemberId, work: &mut Work) {
+        while let Some(connection) = self.silent_connection(member).filter(|_| !work.is_used_up()) {
+            self.detach_within_quota(connection, work);
+            // If both the member and its client were only frozen, this makes the client resume.
+            work.outcomes.push((connection, Outcome::Detached));
+        }
+    }
+
+    /// The first connection of a member that is attached to a leased session, if the member is silent.
+    fn silent_connection(&self, member: MemberId) -> Option<SessionId> {
+        let status = self.member(member).filter(|status| !status.is_heard)?;
+        self.first_attached(member, status.incarnation)
+    }
+
     /// Cancels the lease timer of a detached session.
     fn stop_lease(&mut self, id: SessionId) {
         let persisted = &self.session(id).persisted;
@@ -227,23 +259,49 @@ impl Queue {
         }
     }
 
-    /// Ends a session whose lease has expired. No client can attach during an outage of the whole
-    /// cluster, so the lease restarts at the end of one.
+    /// Follows the expiry of a lease. No client can attach during an outage of the whole cluster, so
+    /// the lease restarts at the end of one.
     pub(super) fn fire_lease(&mut self, id: SessionId, at: LogicalTime, work: &mut Work) {
         work.spend(1);
-        let lease =
-            self.session(id).persisted.lease.as_ref().expect("a leased session has a lease");
-        let until = self.returned.after(Duration::from_millis(u64::from(lease.millis)));
-        if at >= until {
-            if lease.last > 0 && self.level >= Level::EXPIRED_SESSIONS {
-                let token = lease.token;
-                Arc::make_mut(&mut self.expired_sessions).add(&token, self.clock);
-            }
-            return self.close(id, EndedBy::Server, work);
+        let session = self.session(id);
+        let lease = session.persisted.lease.as_ref().expect("a leased session has a lease");
+        let length = Duration::from_millis(u64::from(lease.millis));
+        let restarted_until = self.returned.after(length);
+        if at < restarted_until {
+            return self.set_lease_timer(id, restarted_until);
         }
+        let worker = self.presence_after(lease);
+        let is_kept = |job: JobId| {
+            worker.keeps_job(if self.job(job).is_overdue() { Period::Overrun } else { Period::Ttr })
+        };
+        // Overdue jobs come first, so the session keeps some job if it keeps its last one.
+        let keeps_any = session.reserved.last().is_some_and(|(_, job)| is_kept(*job));
+        match session.reserved.first().copied().filter(|_| keeps_any) {
+            // The timer stays due, and fires again for the next job.
+            Some((deadline, job)) if !is_kept(job) => self.time_out(job, deadline, work),
+            // An operator may take the job meanwhile, and its TTR may be years.
+            Some((deadline, _)) => self.set_lease_timer(id, deadline.min(self.clock.after(length))),
+            None => {
+                if lease.last > 0 && self.level >= Level::EXPIRED_SESSIONS {
+                    let token = lease.token;
+                    Arc::make_mut(&mut self.expired_sessions).add(&token, self.clock);
+                }
+                self.close(id, EndedBy::Server, work);
+            }
+        }
+    }
+
+    /// What is known of a worker whose session has been detached for its whole lease.
+    fn presence_after(&self, lease: &Lease) -> Presence {
+        let is_only_silent = lease.millis == LEASE_MILLIS_UNSET
+            && self.level >= Level::HOLDING_RULE
+            && !planted::is(Bug::SilenceFreesJobs);
+        if is_only_silent { Presence::Silent } else { Presence::Gone }
+    }
+
+    fn set_lease_timer(&mut self, id: SessionId, until: LogicalTime) {
         self.stop_lease(id);
-        let lease = self.sessions.change(&id).expect("it was just found").persisted.lease_mut();
-        lease.state = SessionState::Detached { until };
+        self.session_mut(id).persisted.lease_mut().state = SessionState::Detached { until };
         self.deadlines.add(until, Timer::Lease(id));
     }
 
@@ -273,18 +331,27 @@ impl Queue {
         last: Incarnation,
         work: &mut Work,
     ) -> bool {
-        let connection = |incarnation, connection| SessionId { member, incarnation, connection };
-        let first = connection(Incarnation(0), ConnectionNumber(0));
-        let last = connection(last, ConnectionNumber(u64::MAX));
-        while let Some((found, id)) = self.leases.by_connection.range(first..=last).next() {
+        while let Some(connection) = self.first_attached(member, last) {
             if work.is_used_up() {
                 return false;
             }
-            let (found, tubes) = (*found, self.session(*id).persisted.watched.len());
-            work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
-            self.detach(found);
+            self.detach_within_quota(connection, work);
         }
         true
+    }
+
+    /// The first connection of a member's incarnations up to `last` that is attached to a leased session.
+    fn first_attached(&self, member: MemberId, last: Incarnation) -> Option<SessionId> {
+        let connection = |incarnation, connection| SessionId { member, incarnation, connection };
+        let first = connection(Incarnation(0), ConnectionNumber(0));
+        let last = connection(last, ConnectionNumber(u64::MAX));
+        self.leases.by_connection.range(first..=last).next().map(|(found, _)| *found)
+    }
+
+    fn detach_within_quota(&mut self, connection: SessionId, work: &mut Work) {
+        let tubes = self.session(self.session_of(connection)).persisted.watched.len();
+        work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+        self.detach(connection);
     }
 
     /// True if an op may be applied to this session. A numbered op needs a leased session and a

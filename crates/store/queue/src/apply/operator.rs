@@ -55,22 +55,36 @@ impl Queue {
                 self.retry_each(jobs, unknown_to.as_ref(), work)
             }
             OperatorAction::Pause { tubes, seconds } => self.pause_tubes(tubes, *seconds, work),
+            OperatorAction::Release { jobs } => {
+                self.for_each_id(jobs, work, |queue, id, work| queue.take_from_worker(id, work))
+            }
             OperatorAction::Transfer(step) => self.take_step(step, work),
         };
         self.running_digest.add_operated(&outcome);
         outcome
     }
 
-    /// Calls `change` for each job that exists and is not reserved, until the quota is used up.
-    /// `change` returns false if it leaves the job as it is.
-    ///
-    /// At least one job is examined, so that a caller who resubmits the remainder always makes
-    /// progress.
+    /// Like [`Self::for_each_id`], for the jobs that exist and are not reserved.
     fn for_each(
         &mut self,
         jobs: &[JobId],
         work: &mut Work,
         mut change: impl FnMut(&mut Self, JobId, Job, &mut Work) -> bool,
+    ) -> OperatorOutcome {
+        self.for_each_id(jobs, work, |queue, id, work| {
+            queue.loose(id).is_some_and(|job| change(queue, id, job, work))
+        })
+    }
+
+    /// Calls `change` for each id, until the quota is used up. `change` returns false if it changes nothing.
+    ///
+    /// At least one job is examined, so that a caller who resubmits the remainder always makes
+    /// progress.
+    fn for_each_id(
+        &mut self,
+        jobs: &[JobId],
+        work: &mut Work,
+        mut change: impl FnMut(&mut Self, JobId, &mut Work) -> bool,
     ) -> OperatorOutcome {
         let mut outcome = OperatorOutcome::default();
         for id in jobs {
@@ -79,11 +93,23 @@ impl Queue {
             }
             work.spend(1);
             outcome.looked_at += 1;
-            if let Some(job) = self.loose(*id) {
-                outcome.changed += u64::from(change(self, *id, job, work));
-            }
+            outcome.changed += u64::from(change(self, *id, work));
         }
         outcome
+    }
+
+    /// Makes a reserved job ready, without a failure. Returns false if it is not reserved.
+    fn take_from_worker(&mut self, id: JobId, work: &mut Work) -> bool {
+        let Some(JobState::Reserved { by, .. }) = self.jobs.get(&id).map(|job| job.state) else {
+            return false;
+        };
+        // The reservations of a waiting session must not change, so its wait ends as it does before a TTR.
+        if self.end_wait(by) && self.is_answered(by) {
+            work.outcomes.push((by, Reply::DeadlineSoon.into()));
+        }
+        self.note_lapse(id);
+        self.make_ready(id, work);
+        true
     }
 
     fn retry_each(

@@ -10,7 +10,7 @@ use beanpole_planted::{self as planted, Bug};
 use crate::Part;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::state::work::Work;
-use crate::state::{Continuation, FailureCause, JobState, Queue};
+use crate::state::{Continuation, FailureCause, JobState, Period, Presence, Queue};
 
 /// The most jobs in one [`Part::EndOverruns`].
 const ENDED_OVERRUNS_MAX: usize = 256;
@@ -71,7 +71,9 @@ impl Queue {
         let JobState::Reserved { by, deadline, held_millis, sequence, .. } = job.state else {
             unreachable!("only a reserved job has a TTR that ends")
         };
-        let is_overdue = self.tube(job.tube).overrun().is_some() && self.may_be_working(by);
+        let has_overrun = self.tube(job.tube).overrun().is_some();
+        let period = if has_overrun { Period::Overrun } else { Period::Over };
+        let is_overdue = self.presence(by).keeps_job(period);
         if is_overdue {
             self.move_job(
                 id,
@@ -81,11 +83,13 @@ impl Queue {
         is_overdue
     }
 
-    /// A leased session without a connection may be failing over. If its worker is gone, its lease will end it.
-    fn may_be_working(&self, id: SessionId) -> bool {
+    /// What is known of a worker when a TTR ends. Silence shows later: at the end of a lease, or in [`Part::EndOverruns`].
+    /// Until then, a leased session without a connection may be failing over.
+    fn presence(&self, id: SessionId) -> Presence {
         let can_resume = id.is_leased() && !planted::is(Bug::OverrunLostInFailover);
         let is_connected = can_resume || self.address(id).is_some();
-        is_connected && !self.session(id).persisted.closing && !self.is_mover(id)
+        let is_working = is_connected && !self.session(id).persisted.closing && !self.is_mover(id);
+        if is_working { Presence::Alive } else { Presence::Gone }
     }
 
     /// Takes the tube's first overdue job from its worker, because it has reached its limit.

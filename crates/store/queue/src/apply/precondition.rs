@@ -67,6 +67,8 @@ impl Queue {
             | OperatorAction::Bury { .. }
             | OperatorAction::Retry { .. }
             | OperatorAction::Copy { .. } => is_later(job.created) || was_requeued,
+            // Another worker may have the job by now. A worker that has touched it is not stuck.
+            OperatorAction::Release { .. } => job.touched().is_some_and(is_later),
             OperatorAction::Move { .. } => is_later(job.created),
             OperatorAction::Delete { .. }
             | OperatorAction::Put { .. }

@@ -162,14 +162,19 @@ pub enum Part {
         precondition: Box<Precondition>,
         operator: Arc<Peer>,
     },
-    /// Frees overdue jobs, because the member of their workers has been silent for longer than any lease.
+    /// Frees overdue jobs, because the member of their workers is silent.
     EndOverruns {
         /// Those that are no longer overdue, or whose workers are reachable again, are left alone.
         jobs: Vec<JobId>,
     },
+    /// Detaches the leased sessions of a member that is still silent. Their client may have failed with it.
+    DetachSessions {
+        /// The member.
+        member: MemberId,
+    },
 }
 
-/// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
+/// What an operator does with jobs or tubes. Jobs that are gone by then are left alone. Only `Release` changes a reserved one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are what the variant names")]
 pub enum OperatorAction {
@@ -198,6 +203,8 @@ pub enum OperatorAction {
     Retry { jobs: Vec<JobId>, unknown_to: Option<TubeName> },
     /// Stages or publishes jobs from another server.
     Transfer(Box<TransferStep>),
+    /// Takes reserved jobs from their workers, and makes them ready.
+    Release { jobs: Vec<JobId> },
 }
 
 impl OperatorAction {
@@ -216,6 +223,7 @@ impl OperatorAction {
             Self::Delete { jobs }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
+            | Self::Release { jobs }
             | Self::Move { jobs, .. }
             | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
@@ -230,6 +238,7 @@ impl OperatorAction {
             Self::Delete { jobs }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
+            | Self::Release { jobs }
             | Self::Move { jobs, .. }
             | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
@@ -247,6 +256,10 @@ impl Part {
                 .iter()
                 .map(|rule| Level(rule.level()))
                 .fold(Level::OPERATOR_CHANGES, Level::max),
+            Self::Operator { action: OperatorAction::Release { .. }, .. }
+            | Self::OperatorIf { action: OperatorAction::Release { .. }, .. }
+            | Self::OperatorBy { action: OperatorAction::Release { .. }, .. }
+            | Self::DetachSessions { .. } => Level::HOLDING_RULE,
             Self::Operator { action: OperatorAction::Transfer(_), .. } => Level::TRANSFERS,
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
@@ -330,6 +343,7 @@ impl Action {
             | Self::Attach { .. }
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
+            Self::Disconnect => Level::HOLDING_RULE,
             Self::Early(EarlyAction::OpenInEpoch { .. }) => Level::SESSION_EPOCHS,
             Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
@@ -360,6 +374,7 @@ impl Action {
             | Self::Early(_)
             | Self::CancelledOpen
             | Self::Detach
+            | Self::Disconnect
             | Self::Identify(_)
             | Self::Leave
             | Self::End { .. }
@@ -558,6 +573,8 @@ pub enum Action {
         token: Box<TokenHash>,
         scope: WorkScope,
     },
+    /// As `Detach`, because the client's process has ended. Its session ends with its lease, whatever it holds.
+    Disconnect,
 }
 
 /// A command that can change a job which the session has not reserved.

@@ -5,6 +5,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod failed;
+mod hung;
 mod invariants;
 pub(crate) mod listing;
 pub(crate) mod pools;

@@ -325,6 +325,7 @@ impl Remains {
             OperatorAction::Delete { .. }
             | OperatorAction::Kick { .. }
             | OperatorAction::Bury { .. }
+            | OperatorAction::Release { .. }
             | OperatorAction::Retry { .. }
             | OperatorAction::Move { .. } => Vec::new(),
         }
@@ -377,7 +378,7 @@ impl Remains {
             }
             Action::Early(early) => return self.act(id, &early.into(), now),
             Action::Attach { token, .. } => _ = self.attached.insert(id, *token),
-            Action::Detach => _ = self.attached.remove(&id),
+            Action::Detach | Action::Disconnect => _ = self.attached.remove(&id),
             Action::Close | Action::Leave | Action::End { .. } => _ = self.used.remove(&client),
             _ => {}
         }

@@ -122,6 +122,7 @@ impl Totals {
             | Action::CancelledOpen
             | Action::Identify(_)
             | Action::Rescope { .. }
+            | Action::Disconnect
             | Action::Detach => return,
         };
         *total += 1;

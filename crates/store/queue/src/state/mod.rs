@@ -12,6 +12,7 @@ mod deletion;
 pub(crate) mod digest;
 mod expired_sessions;
 mod failure;
+mod holding;
 mod job;
 mod key;
 mod lapses;
@@ -58,6 +59,7 @@ pub(crate) use self::failure::FailureCounts;
 pub use self::failure::{Failure, FailureCause, FailureEvent, Fate};
 #[cfg(test)]
 pub(crate) use self::failure::{FailureGroup, ORIGIN_GROUPS_MAX};
+pub(crate) use self::holding::{Period, Presence};
 pub use self::job::{Body, ColdBody, Job, JobTime};
 pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
 pub(crate) use self::key::{KeyHash, KeyOrder, PersistedKey};

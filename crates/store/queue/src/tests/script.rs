@@ -107,6 +107,7 @@ impl Player {
                 self.now = LogicalTime(self.now.0 + number(milliseconds) * 1_000_000);
                 self.apply(vec![Part::Returned])
             }
+            ["detach-sessions"] => self.apply(vec![Part::DetachSessions { member }]),
             ["lockout"] => self.apply(vec![Part::LockedOut]),
             ["level", level] => {
                 let level = Level(u32::try_from(number(level)).expect("32 bits"));
@@ -349,6 +350,7 @@ pub(super) fn action(command: &str) -> Action {
             Action::Identify(Peer::new(Some(name), address.parse().ok()))
         }
         ["detach"] => Action::Detach,
+        ["disconnect"] => Action::Disconnect,
         _ => of_line(command).unwrap_or_else(|| panic!("not a command: {command}")),
     }
 }
@@ -415,6 +417,7 @@ pub(super) fn operator_action(words: &[&str]) -> OperatorAction {
         ["retry", jobs, to @ ..] => {
             OperatorAction::Retry { jobs: ids(jobs), unknown_to: to.first().map(|to| name(to)) }
         }
+        ["release", jobs] => OperatorAction::Release { jobs: ids(jobs) },
         ["bury", jobs] => OperatorAction::Bury { jobs: ids(jobs) },
         ["move", jobs, tube] => OperatorAction::Move { jobs: ids(jobs), to: name(tube) },
         ["copy", jobs, tube] => OperatorAction::Copy { jobs: ids(jobs), to: name(tube) },

@@ -249,17 +249,12 @@ impl Cluster {
                     tick,
                 )
             };
-            let end_of_overruns = |member: MemberId| {
-                let is_due = tick.is_multiple_of(CHECK_TICKS)
-                    && members_now.contains(&member.0)
-                    && self.failure_detector.has_lost_workers(member.0, tick);
-                is_due.then(|| state.queue.end_of_overruns_at(member)).flatten()
+            let on_clients = |member: MemberId| {
+                let is_due = tick.is_multiple_of(CHECK_TICKS) && members_now.contains(&member.0);
+                is_due
+                    .then(|| self.failure_detector.record_on_clients(member, &state.queue, tick))?
             };
-            state
-                .queue
-                .members()
-                .filter_map(|it| record(it).or_else(|| end_of_overruns(it)))
-                .collect()
+            state.queue.members().filter_map(|it| record(it).or_else(|| on_clients(it))).collect()
         })
     }
 

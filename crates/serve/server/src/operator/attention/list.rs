@@ -62,6 +62,7 @@ impl Operator {
                     .into_iter()
                     .chain(self.transfer_problem())
                     .chain(self.poison_job_problem())
+                    .chain(self.hung_job_problem())
                     .chain(self.stall_problem())
                     .chain(self.lost_redundancy_problem())
                     .collect(),
@@ -78,7 +79,7 @@ impl Operator {
             "job {id} has lost its worker {losses} times to a disconnect or its TTR, and no rule limits its retries"
         );
         let fix = format!(
-            "find its tube with `beanpole tube job {id}`, and run `beanpole tube set TUBE max_failures=5 --inherit`, or \
+            "find its tube with `beanpole tube job {id}`, and run `beanpole tube set TUBE max_failures=5`, or \
              declare that rule. If the job is only slow, also raise its TTR"
         );
         Some(ProblemKind::PoisonJob.found(text, &fix))

@@ -68,6 +68,7 @@ impl Operator {
             // Beside a worker, a waiting job may be a leftover in a tube that nobody uses.
             let has_workers = counters.current_workers > 0 || counters.current_jobs_reserved > 0;
             let is_idle = !neglected.is_empty() && !has_workers;
+            let blocking_job = self.member.read(|queue, now| queue.blocking_job(now));
             let deletes = counters.commands[CommandName::Delete as usize];
             {
                 let mut survey = self.survey.lock();
@@ -76,6 +77,7 @@ impl Operator {
                 survey.keeps_draining = draining_surveys >= DRAINING_SURVEYS;
                 survey.has_neglected_tube = !neglected.is_disjoint(&neglected_before);
                 survey.has_overdue_jobs = overdue_surveys >= OVERDUE_SURVEYS;
+                survey.blocking_job = blocking_job.map(|job| job.0);
                 (survey.unknown_zone, survey.lagging) = (unknown_zone, lagging);
             }
             self.look_for_key_files().await;

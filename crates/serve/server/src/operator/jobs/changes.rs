@@ -326,6 +326,7 @@ fn action_of(change: &JobChange, jobs: Vec<JobId>) -> Result<OperatorAction, Ref
         JobChange::Delete => OperatorAction::Delete { jobs },
         JobChange::Kick => OperatorAction::Kick { jobs },
         JobChange::Bury => OperatorAction::Bury { jobs },
+        JobChange::Release => OperatorAction::Release { jobs },
         JobChange::MoveTo(to) => OperatorAction::Move { jobs, to: tube_named(to)? },
         JobChange::CopyTo(to) => OperatorAction::Copy { jobs, to: tube_named(to)? },
         JobChange::Retry { unknown_to } => OperatorAction::Retry {

@@ -1,6 +1,6 @@
 //! The problems that only an operator can tell from an intention. Most end when their advice is dismissed.
 
-use super::rules::{backup_advice, no_workers_advice, redundancy_advice};
+use super::rules::{backup_advice, no_workers_advice, overdue_advice, redundancy_advice};
 use crate::operator::notes::REPLACED;
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{Problem, ProblemKind, Reply, Setup};
@@ -17,6 +17,20 @@ impl Operator {
         let fix = "run your usual `backup` command now, and repair its schedule. If you no longer want daily backups, \
                    run `beanpole cluster dismiss backup`";
         Some(ProblemKind::BackupStopped.found(text.to_owned(), fix))
+    }
+
+    /// It names no tube, because not every reader of the list may see that.
+    pub(in crate::operator) fn hung_job_problem(&self) -> Option<Problem> {
+        let id = self.survey.lock().blocking_job?;
+        overdue_advice().filter(|it| self.is_shown(it))?;
+        let text = format!(
+            "job {id} seems to hang, and `max_reserved` keeps other jobs waiting behind it"
+        );
+        let fix = format!(
+            "find its worker with `beanpole tube job {id}`, and restart it. If you cannot, take the job from it with \
+             `beanpole tube release --id {id}`. If your jobs are meant to run so long, run `beanpole cluster dismiss overdue`"
+        );
+        Some(ProblemKind::HungJob.found(text, &fix))
     }
 
     pub(in crate::operator) fn stall_problem(&self) -> Option<Problem> {

@@ -242,7 +242,8 @@ impl Operator {
         // 0.4.0 did not note its rotations, and nothing notes a change of keys by hand.
         let has_unnoted_rotation = self.notes.get(ROTATED).is_none() && self.was_rotated();
         let has_neglected_tube = self.survey.lock().has_neglected_tube;
-        let has_overdue_jobs = self.survey.lock().has_overdue_jobs;
+        let has_blocking_job = self.survey.lock().blocking_job.is_some();
+        let has_overdue_jobs = has_blocking_job || self.survey.lock().has_overdue_jobs;
         Facts {
             setup: self.setup,
             voters: (!self.settings.is_empty()).then_some(voters),

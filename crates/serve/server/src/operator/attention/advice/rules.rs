@@ -274,9 +274,14 @@ pub(super) fn no_workers_advice() -> Option<Advice> {
 }
 
 fn overdue(facts: &Facts) -> Option<Advice> {
-    let text = "jobs keep running after their TTR";
-    let fix = "find them with `beanpole tube workers`. Check the database and other services that they use, before you add workers";
-    advice(AdviceKind::Overdue, "", text, fix).filter(|_| facts.has_overdue_jobs)
+    overdue_advice().filter(|_| facts.has_overdue_jobs)
+}
+
+pub(super) fn overdue_advice() -> Option<Advice> {
+    let text = "jobs keep running after their TTR, or keep others waiting for long";
+    let fix = "find them with `beanpole tube workers`. Check the database and other services that they use, before you add \
+               workers. To take a job from a stuck worker, run `beanpole tube release --id ID`";
+    advice(AdviceKind::Overdue, "", text, fix)
 }
 
 fn low_memory(facts: &Facts) -> Option<Advice> {
