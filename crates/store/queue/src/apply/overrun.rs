@@ -99,7 +99,7 @@ impl Queue {
         let (_, job) = *first.expect("the timer is that of an overdue job");
         if self.overrun_cut.is_some_and(|cut| limit <= cut) {
             self.note_lapse(job);
-            self.make_ready(job, work);
+            self.take_back(job, work);
         } else {
             self.time_out(job, limit, work);
         }
