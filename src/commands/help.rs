@@ -67,13 +67,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("cluster replace", &["3 10.0.0.4:11390"]),
     ("cluster certificates", &["--to tls queue-1=10.0.0.1 app-1"]),
     ("join", &["TOKEN --address queue-2", "TOKEN --address queue-4 --replace 2"]),
-    (
-        "agent",
-        &[
-            "--join TOKEN --fail-after 5s",
-            "--peers queue-1,queue-2,queue-3 --secret-file app.secret --fail-after 5s",
-        ],
-    ),
+    ("agent", &["--join TOKEN", "--peers queue-1,queue-2,queue-3 --secret-file app.secret"]),
     ("login", &["TOKEN", "TOKEN --profile staging"]),
     ("member", &["--declaration /etc/beanpole/cluster.toml --address queue-1"]),
     ("tube", &["list", "job 4711"]),
