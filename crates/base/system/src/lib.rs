@@ -15,6 +15,7 @@ pub mod endpoint;
 pub mod histogram;
 pub mod lines;
 pub mod listener;
+pub mod liveness;
 pub mod memory;
 pub mod named_path;
 pub mod net;

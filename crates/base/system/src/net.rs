@@ -129,6 +129,13 @@ impl Socket {
         }
     }
 
+    /// Whether the other side is on this machine.
+    pub fn is_from_here(&self) -> bool {
+        let ip = |address: Option<SocketAddr>| Some(address?.ip().to_canonical());
+        let (here, there) = (ip(self.local_address()), ip(self.peer_address()));
+        there.is_some_and(|it| it.is_loopback()) || there == here
+    }
+
     /// The first byte that has arrived, which stays there; `None` at the end of the input.
     ///
     /// # Errors

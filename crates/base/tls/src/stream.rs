@@ -2,7 +2,7 @@
 //! [`Stream::ready`] waits.
 
 use std::io;
-use std::net::{Shutdown, SocketAddr};
+use std::net::Shutdown;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -99,9 +99,12 @@ impl Stream {
 
     /// Whether the other side is on this machine.
     pub fn is_from_here(&self) -> bool {
-        let ip = |address: Option<SocketAddr>| Some(address?.ip().to_canonical());
-        let (here, there) = (ip(self.socket.local_address()), ip(self.socket.peer_address()));
-        self.is_local_socket() || there.is_some_and(|it| it.is_loopback()) || there == here
+        self.socket.is_from_here()
+    }
+
+    /// The socket, for its options. Reading or writing it would bypass TLS.
+    pub fn socket(&self) -> &Socket {
+        &self.socket
     }
 
     /// The address of the other side, for the log.

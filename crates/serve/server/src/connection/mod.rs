@@ -33,6 +33,7 @@ use crate::context::{
 };
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::{ReadId, Scope};
+use beanpole_system::liveness::Liveness;
 use beanpole_system::net::READ_BYTES_MAX;
 use beanpole_system::receipts::Receipts;
 use beanpole_tls::Stream;
@@ -86,6 +87,7 @@ struct ConnectionState {
     /// The commands that are not answered yet.
     pub pipeline: Pipeline,
     receipts: Receipts,
+    liveness: Liveness,
     /// The queue has a session for this connection.
     pub opened: bool,
     /// Its last op was refused, because the session limit is reached.
@@ -151,6 +153,7 @@ impl Connection {
         let state = ConnectionState {
             pipeline: Pipeline::new(number).with_authorizer(authorizer),
             receipts: Receipts::default(),
+            liveness: Liveness::default(),
             opened: false,
             turned_down: false,
             is_trunk: false,
@@ -550,6 +553,15 @@ impl Client for Connection {
         // Charged at once, because the next reply may need the same memory.
         self.count(&mut state);
         !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn check_host(&self, holds_overdue: bool) {
+        let mut state = self.state.lock();
+        if !holds_overdue {
+            state.liveness.stop(self.stream.socket());
+        } else if state.liveness.is_silent(self.stream.socket()) {
+            state.pipeline.give_up_overdue().into_iter().for_each(|op| self.server.submit(op));
+        }
     }
 
     fn flush(&self) {

@@ -1,6 +1,6 @@
 //! The registry of a member's connections, and the accounting of their memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -52,6 +52,9 @@ pub(crate) trait Client: Send + Sync {
 
     /// Writes the replies, and wakes the task if the socket does not accept them all.
     fn flush(&self);
+
+    /// Called periodically while its worker holds overdue jobs, and once more afterwards.
+    fn check_host(&self, _holds_overdue: bool) {}
 }
 
 /// All connections, and the channels of those that are trunks.
@@ -198,6 +201,14 @@ impl Clients {
     /// The client that has this number.
     pub(crate) fn find(&self, number: ConnectionNumber) -> Option<Arc<dyn Client>> {
         self.by_number.lock().get(&number).cloned()
+    }
+
+    /// The numbers for which `is_wanted` returns true.
+    pub(super) fn select(
+        &self,
+        is_wanted: impl FnMut(&ConnectionNumber) -> bool,
+    ) -> BTreeSet<ConnectionNumber> {
+        self.by_number.lock().keys().copied().filter(is_wanted).collect()
     }
 
     /// Schedules a client to be flushed after the batch that is being applied.

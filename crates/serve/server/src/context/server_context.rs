@@ -1,5 +1,6 @@
 //! Connects clients to the replicated queue: submits their ops, and passes the outcomes to their connections.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -201,6 +202,16 @@ impl ServerContext {
             self.views.update(member.view(), offer);
             periodic::next(VIEW_INTERVAL).await;
         }
+    }
+
+    /// The connections and channels whose sessions hold overdue jobs.
+    pub(super) fn holders_of_overdue_jobs(&self) -> BTreeSet<ConnectionNumber> {
+        let Some(state) = self.state.upgrade() else { return BTreeSet::new() };
+        let queue = &state.lock().queue;
+        if queue.overdue_jobs() == 0 {
+            return BTreeSet::new();
+        }
+        self.clients.select(|number| queue.holds_overdue(self.session(*number)))
     }
 
     /// The time of the entry that is being applied, during which the queue cannot be read.

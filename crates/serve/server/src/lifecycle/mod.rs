@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 pub(super) use self::control::{Control, Stage};
 use self::repairing::Repairing;
-use crate::context::{MemberFacts, Recorder, ServerContext, Slots};
+use crate::context::{MemberFacts, Recorder, ServerContext, Slots, watch_overdue};
 use crate::error::{OPEN_SOCKET, ServerError};
 use crate::listener::{Listeners, Port, Ports};
 use crate::metrics::{keep_copied, keep_posted, keep_sampled};
@@ -107,6 +107,8 @@ impl Lifecycle {
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
         let (viewer, viewed) = (Arc::clone(&server), member.clone());
         task::spawn_in(&mut self.tasks, async move { viewer.follow_cluster(viewed).await });
+        let watcher = Arc::clone(&server);
+        task::spawn_in(&mut self.tasks, async move { watch_overdue(&watcher).await });
         let operator = Operator::new(
             Arc::clone(&server),
             member,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use beanpole_protocol::trunk::EARLY_REPLIES_MAX;
 use beanpole_protocol::{CommandName, Reply};
-use beanpole_queue::{Action, EarlyAction, Op, Queue, SessionId, SessionTubes, Wait};
+use beanpole_queue::{Action, EarlyAction, JobId, Op, Queue, SessionId, SessionTubes, Wait};
 use beanpole_system::simulated::reached;
 use bytes::BytesMut;
 
@@ -94,6 +94,16 @@ impl Pipeline {
         reached("early reply");
         self.early.unapplied += 1;
         self.answered(&reply, local);
+    }
+
+    /// The op by which the session gives up its overdue jobs: a reserve that cannot bring a job, because ids begin at 1.
+    /// The client has not asked for it, so it counts as answered. `None` while another op is in flight.
+    pub(crate) fn give_up_overdue(&mut self) -> Option<Op> {
+        if !self.may_answer_early() || self.early.unapplied > 0 || self.has_ended {
+            return None;
+        }
+        self.early.unapplied = 1;
+        Some(self.sign_plain(Action::ReserveJob { job: JobId(0) }))
     }
 
     /// Records that the session was opened by an early op, whose outcome is still to come.

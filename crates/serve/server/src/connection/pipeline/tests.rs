@@ -143,3 +143,15 @@ fn a_poll_that_finds_nothing_locally_is_no_op() {
     assert_eq!(take(&mut pipeline, Command::Delete(1)), None, "it comes after the poll");
     assert_eq!(pipeline.end_early(Action::Close), None, "the session is still needed");
 }
+
+#[test]
+fn a_worker_gets_no_reply_for_giving_up_its_overdue_jobs() {
+    let (mut pipeline, local) = (Pipeline::new(ConnectionNumber(1)), LocalCounters::new());
+    assert!(pipeline.give_up_overdue().is_some());
+    assert_eq!(pipeline.give_up_overdue(), None, "one is in flight");
+    take(&mut pipeline, Command::Delete(1)).expect("it goes at once");
+    pipeline.outcome(Reply::NotFound.into(), &local);
+    assert_eq!(pipeline.give_up_overdue(), None, "its outcome would be taken for the delete's");
+    pipeline.outcome(Reply::Deleted.into(), &local);
+    assert_eq!(pipeline.output(), b"DELETED\r\n");
+}
