@@ -2,7 +2,7 @@
 //!
 //! - Ops: `outbox` numbers those of this member's clients, `inbox` orders them at the leader, `incarnation`
 //!   says under which number of starts, and `ends` which of them nobody waits for. `deferred_sync`
-//!   says which a single server may acknowledge before fsync.
+//!   says which a single server may acknowledge before fsync, and `absence` which may come too late.
 //! - Time: `clock` is the logical time of the cluster, `timing` how long members wait for each other, and
 //!   `schedule` when tubes get jobs by the wall clock.
 //! - This member: `lease` says whether it may answer clients, `disk_health` how its disk is doing, and
@@ -12,6 +12,7 @@
 //!   members takes next. `quorum_space` says whether enough of them have disk space for puts.
 //! - Copies: `rollbacks` detects members that have lost acknowledged entries.
 
+mod absence;
 pub mod applied_indexes;
 pub mod awaited_commits;
 pub mod clock;

@@ -11,8 +11,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::absence::Absence;
 use super::ends::{End, is_end};
 use super::incarnation::{OwnIncarnation, Signature};
+use super::lease::{Lease, LeaseState};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Action, ConnectionNumber, Incarnation, Op, OpNumber, Part};
 use beanpole_system::memory::Memory;
@@ -38,6 +40,7 @@ const OP_BYTES: u64 = 128;
 /// Ops that wait to be sent, or were sent and wait to be applied.
 pub struct Outbox {
     incarnation: Arc<OwnIncarnation>,
+    lease: Arc<Lease>,
     memory: Arc<Memory>,
     ops: Mutex<Ops>,
     woken: Notify,
@@ -47,6 +50,7 @@ pub struct Outbox {
 struct Ops {
     /// Whether ops may be sent, because the number of the incarnation is known to be new.
     is_open: bool,
+    absence: Absence,
     /// Not sent yet.
     waiting: VecDeque<Op>,
     /// The number of the first op in `waiting`.
@@ -117,10 +121,11 @@ impl Weight {
 impl Outbox {
     /// An empty outbox, which sends nothing before [`Self::open`]. Its first part opens the incarnation in
     /// the log.
-    pub fn new(incarnation: Arc<OwnIncarnation>, memory: Arc<Memory>) -> Self {
+    pub fn new(incarnation: Arc<OwnIncarnation>, lease: Arc<Lease>, memory: Arc<Memory>) -> Self {
         let ops = Ops::new(incarnation.signature());
         Self {
             incarnation,
+            lease,
             memory,
             ops: Mutex::new(ops),
             woken: Notify::new(),
@@ -130,8 +135,9 @@ impl Outbox {
 
     /// Queues `op`. What waits here is bounded because each connection has a bounded number of
     /// pending commands.
-    pub fn push(&self, op: Op) {
+    pub fn push(&self, mut op: Op) {
         let mut ops = self.ops.lock();
+        ops.absence.mark(&mut op);
         let wakes = ops.waiting.is_empty() || op.action.is_early();
         let number = OpNumber(ops.next.0 + ops.waiting.len() as u64);
         ops.weight.add(Weight::of_op(&op));
@@ -213,6 +219,10 @@ impl Outbox {
         if !ops.is_open {
             return None;
         }
+        // After a freeze, this may run before the first tick.
+        if !ops.waiting.is_empty() || !ops.resend.is_empty() {
+            self.notice_absence(&mut ops);
+        }
         let part = match ops.resend.pop_front() {
             Some(part) => part,
             None if ops.is_window_full() => return None,
@@ -277,7 +287,8 @@ impl Outbox {
     /// the present one.
     pub fn begin_incarnation(&self) {
         let mut ops = self.ops.lock();
-        *ops = Ops { is_open: true, ..Ops::new(self.incarnation.signature()) };
+        *ops =
+            Ops { is_open: true, absence: ops.absence, ..Ops::new(self.incarnation.signature()) };
         self.count(&ops);
         drop(ops);
         self.woken.notify_one();
@@ -294,6 +305,29 @@ impl Outbox {
         self.ops.lock().is_open
     }
 
+    /// Must follow each tick of the lease. `next_key` is [`beanpole_queue::Queue::next_key`].
+    pub fn tick(&self, next_key: Option<u64>) {
+        let mut ops = self.ops.lock();
+        self.notice_absence(&mut ops);
+        // A member that the leader no longer hears may still learn of new keys.
+        ops.absence.tick(next_key.filter(|_| self.lease.keeps_up()));
+    }
+
+    fn notice_absence(&self, ops: &mut Ops) {
+        if self.lease.state() == LeaseState::Valid || !ops.absence.extend() {
+            return;
+        }
+        let Ops { absence, waiting, sent, resend, .. } = ops;
+        waiting.iter_mut().for_each(|op| absence.mark(op));
+        for part in sent.iter_mut().chain(resend) {
+            if let Part::Ops { ops, .. } = part
+                && ops.iter().any(|op| absence.concerns(op))
+            {
+                Arc::make_mut(ops).iter_mut().for_each(|op| absence.mark(op));
+            }
+        }
+    }
+
     fn count(&self, ops: &Ops) {
         let Weight { ops, bytes, .. } = ops.weight;
         self.memory.queued.set(ops as u64 * OP_BYTES + bytes as u64);
@@ -306,6 +340,7 @@ impl Ops {
         let open = Part::Open { member, incarnation, grace_millis: 0 };
         Self {
             is_open: false,
+            absence: Absence::default(),
             waiting: VecDeque::new(),
             next: OpNumber(1),
             last_end: None,
@@ -384,150 +419,4 @@ fn last_number(part: &Part) -> OpNumber {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use beanpole_queue::{Action, ConnectionNumber, JobId, MemberId, Turn};
-
-    const SIGNATURE: Signature = Signature { member: MemberId(1), incarnation: Incarnation(3) };
-
-    fn memory() -> Arc<Memory> {
-        Arc::new(Memory::new(beanpole_system::memory::BUDGET_FLOOR_BYTES, true))
-    }
-
-    fn delete(job: u64) -> Op {
-        let action = Action::Delete { job: JobId(job) };
-        Op::plain(ConnectionNumber(1), Turn(0), action)
-    }
-
-    fn numbers(part: &Part) -> (u64, usize) {
-        match part {
-            Part::Ops { first, ops, .. } => (first.0, ops.len()),
-            _ => (0, 0),
-        }
-    }
-
-    fn opened() -> Outbox {
-        let outbox = Outbox::new(Arc::new(OwnIncarnation::new(SIGNATURE)), memory());
-        outbox.open();
-        let opening = outbox.take().expect("the opening comes first");
-        assert_eq!(numbers(&opening), (0, 0));
-        outbox.applied(Incarnation(3), OpNumber(0));
-        outbox
-    }
-
-    #[test]
-    fn ops_are_numbered_without_gaps_and_split_at_the_limit() {
-        let outbox = opened();
-        (0..BATCH_OPS_MAX as u64 + 5).for_each(|job| outbox.push(delete(job)));
-        let first = outbox.take().expect("a full batch");
-        let second = outbox.take().expect("the rest");
-        assert_eq!(numbers(&first), (1, BATCH_OPS_MAX));
-        assert_eq!(numbers(&second), (1 + BATCH_OPS_MAX as u64, 5));
-        assert!(outbox.take().is_none());
-    }
-
-    #[test]
-    fn a_big_body_goes_alone() {
-        let outbox = opened();
-        let body = bytes::Bytes::from(vec![0; BATCH_BYTES_MAX + 1]);
-        let action = Action::Put { priority: 0, delay: 0, ttr: 1, body, key: None };
-        outbox.push(Op::plain(ConnectionNumber(1), Turn(0), action));
-        outbox.push(delete(1));
-        assert_eq!(numbers(&outbox.take().expect("the put")), (1, 1));
-        assert_eq!(numbers(&outbox.take().expect("the delete")), (2, 1));
-    }
-
-    #[test]
-    fn after_a_restart_unapplied_ops_are_sent_again_with_the_same_numbers() {
-        let outbox = opened();
-        outbox.push(delete(1));
-        outbox.take().expect("first");
-        outbox.push(delete(2));
-        outbox.take().expect("second");
-        outbox.applied(Incarnation(3), OpNumber(1));
-        outbox.push(delete(3));
-        outbox.restart();
-        assert_eq!(numbers(&outbox.take().expect("the refused one")), (2, 1));
-        assert_eq!(numbers(&outbox.take().expect("the new one")), (3, 1));
-    }
-
-    #[test]
-    fn no_more_is_sent_than_fits_into_the_window() {
-        let outbox = opened();
-        let body = bytes::Bytes::from(vec![0; BATCH_BYTES_MAX]);
-        for _ in 0..40 {
-            let action =
-                Action::Put { priority: 0, delay: 0, ttr: 1, body: body.clone(), key: None };
-            outbox.push(Op::plain(ConnectionNumber(1), Turn(0), action));
-        }
-        let taken = std::iter::from_fn(|| outbox.take()).count();
-        assert_eq!(taken, WINDOW_BYTES_MAX / BATCH_BYTES_MAX);
-        outbox.applied(Incarnation(3), OpNumber(1));
-        assert_eq!(outbox.take().map(|part| numbers(&part)), Some((taken as u64 + 1, 1)));
-        outbox.restart();
-        assert_eq!(outbox.take().map(|part| numbers(&part)), Some((2, 1)));
-    }
-
-    #[test]
-    fn a_new_incarnation_begins_with_its_opening_and_without_old_ops() {
-        let incarnation = Arc::new(OwnIncarnation::new(SIGNATURE));
-        let outbox = Outbox::new(Arc::clone(&incarnation), memory());
-        outbox.open();
-        outbox.take().expect("the opening");
-        outbox.push(delete(1));
-        incarnation.begin(Incarnation(4));
-        outbox.begin_incarnation();
-        let open = Part::Open { member: MemberId(1), incarnation: Incarnation(4), grace_millis: 0 };
-        assert_eq!(outbox.take(), Some(open));
-        outbox.push(delete(2));
-        assert_eq!(outbox.take().map(|part| numbers(&part)), Some((1, 1)));
-    }
-
-    #[test]
-    fn ops_are_counted_in_memory_until_they_are_applied() {
-        let memory = memory();
-        let outbox = Outbox::new(Arc::new(OwnIncarnation::new(SIGNATURE)), Arc::clone(&memory));
-        outbox.open();
-        outbox.take().expect("the opening");
-        outbox.applied(Incarnation(3), OpNumber(0));
-        let action =
-            Action::Put { priority: 0, delay: 0, ttr: 1, body: vec![0; 1000].into(), key: None };
-        outbox.push(Op::plain(ConnectionNumber(1), Turn(0), action));
-        outbox.push(delete(1));
-        let both = 2 * OP_BYTES + 1000;
-        assert_eq!(memory.queued.used(), both);
-        outbox.take().expect("proposed");
-        outbox.restart();
-        assert_eq!(memory.queued.used(), both);
-        outbox.applied(Incarnation(3), OpNumber(2));
-        assert_eq!(memory.queued.used(), 0);
-    }
-
-    #[test]
-    fn the_last_end_is_known_by_the_number_that_it_will_have() {
-        let outbox = opened();
-        let close = || Op::plain(ConnectionNumber(1), Turn(0), Action::Close);
-        let last = || outbox.last_end().map(|end| end.number);
-        outbox.push(delete(1));
-        assert_eq!(last(), None);
-        outbox.push(close());
-        outbox.push(delete(2));
-        assert_eq!(last(), Some(OpNumber(2)));
-        let part = outbox.take().expect("three ops");
-        assert_eq!(End::last_in(&part), outbox.last_end());
-        outbox.push(close());
-        assert_eq!(last(), Some(OpNumber(4)));
-        outbox.begin_incarnation();
-        assert_eq!(last(), None);
-    }
-
-    #[test]
-    fn an_op_that_was_applied_after_a_restart_is_not_sent_again() {
-        let outbox = opened();
-        outbox.push(delete(1));
-        outbox.take().expect("proposed");
-        outbox.restart();
-        outbox.applied(Incarnation(3), OpNumber(1));
-        assert!(outbox.take().is_none());
-    }
-}
+mod tests;

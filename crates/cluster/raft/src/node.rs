@@ -162,8 +162,12 @@ impl Opened {
             incarnation: Incarnation(store.incarnation()),
         };
         let incarnation = Arc::new(OwnIncarnation::new(signature));
-        let outbox = Arc::new(Outbox::new(Arc::clone(&incarnation), Arc::clone(&memory)));
         let lease = Arc::new(Lease::new(clock, timing.lease));
+        let outbox = Arc::new(Outbox::new(
+            Arc::clone(&incarnation),
+            Arc::clone(&lease),
+            Arc::clone(&memory),
+        ));
         let (clock, reads, crowding) = (logical_clock, Arc::default(), Arc::default());
         Ok(Self {
             store,

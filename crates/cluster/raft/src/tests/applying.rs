@@ -12,7 +12,6 @@ use super::super::state_machine::StateMachine;
 use super::super::types::{Command, Entry, Payload};
 use super::*;
 use beanpole_coordination::clock::LogicalClock;
-use beanpole_coordination::incarnation::OwnIncarnation;
 use beanpole_datadir::{Store, WaitBudget};
 use beanpole_protocol::TubePattern;
 use beanpole_queue::{
@@ -70,7 +69,7 @@ pub(super) fn replica(options: OpenOptions, host: Arc<dyn SessionHost>) -> Arc<R
     let (store, _) = Store::open(options).unwrap();
     let signature = Signature { member: MemberId(1), incarnation: Incarnation(1) };
     let incarnation = Arc::new(OwnIncarnation::new(signature));
-    let outbox = Arc::new(Outbox::new(Arc::clone(&incarnation), memory));
+    let outbox = outbox(Arc::clone(&incarnation), memory);
     let clock = Arc::new(LogicalClock::resume(TestClock::ticking(), None, LogicalTime(0)));
     let log = LogStore::new(&store.log, Arc::clone(&clock), LOG_MEMORY);
     Arc::new(Replica::new(incarnation, clock, log, outbox, host, Arc::clone(&store.state)))

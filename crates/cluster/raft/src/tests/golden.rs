@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use beanpole_protocol::{TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{RuleKey, TubeName, TubePattern, TubeRule, TubeRules};
 use bytes::Bytes;
 
 use super::super::encoding;
@@ -128,7 +128,7 @@ fn actions() -> Vec<(&'static str, Payload)> {
         |address: &str| does(Action::Identify(Peer::new(Some("app-1"), address.parse().ok())));
     let ignoring = Action::ReserveIgnoringDefault { wait: Wait::Forever, half_closed: false };
     let token = TokenHash(std::array::from_fn(|at| at as u8));
-    let key = PutKey { key: [0xAB; 32], body: [0xCD; 16] };
+    let key = PutKey { key: [0xAB; 32], body: [0xCD; 16], since: None };
     let numbered = Some(Numbered { number: 17, answered: 15 });
     let touch = Op {
         connection: ConnectionNumber(12),
@@ -142,6 +142,7 @@ fn actions() -> Vec<(&'static str, Payload)> {
     vec![
         ("put", does(put(None))),
         ("put with a key", does(put(Some(Box::new(key))))),
+        ("late put", does(put(Some(Box::new(PutKey { since: Some(300), ..key }))))),
         ("use", does(Action::Use { tube: tube() })),
         ("watch", does(Action::Watch { tube: tube() })),
         ("ignore", does(Action::Ignore { tube: tube() })),
@@ -333,6 +334,12 @@ fn entries_are_those_that_releases_wrote() {
     entries.extend(deliveries());
     let workers = rules_of(&[("overrun", "10m"), ("share", "workers")]);
     entries.push(("overrun and share", batch(vec![workers, rules_of(&[("share", "deliveries")])])));
+    let pattern = TubePattern::new("mail.*").expect("a pattern");
+    let set =
+        |rules| batch(vec![Part::Rules { pattern: pattern.clone(), rules, minute: 29_000_000 }]);
+    let off = RuleKey::ALL.iter().copied().take(20).map(TubeRule::Off);
+    entries.push(("rules that are off", set(off.collect())));
+    entries.push(("max_deliveries", set([TubeRule::MaxDeliveries(300)].into_iter().collect())));
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete(None)));
     entries.push(("credentials", credentials()));

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use super::{
     CheckpointLimits, Durability, FIRST_MEMBER, Node, OpenOptions, Opened, Outbox, ReadId,
 };
-use super::{ReadRequests, SessionHost, Signature, StartError};
+use super::{Lease, OwnIncarnation, ReadRequests, SessionHost, Signature, StartError};
 use beanpole_queue::{
     Action, ConnectionNumber, JobId, JobStats, LogicalTime, Op, Outcome, Queue, Turn,
 };
@@ -190,6 +190,11 @@ fn options(disk: &SimDisk, clock: Arc<dyn Clock>, checkpoints: CheckpointLimits)
 
 /// The share of memory for the log, bytes.
 const LOG_MEMORY: u64 = 16 << 20;
+
+fn outbox(incarnation: Arc<OwnIncarnation>, memory: Arc<Memory>) -> Arc<Outbox> {
+    let lease = Arc::new(Lease::new(TestClock::ticking(), Duration::from_secs(2)));
+    Arc::new(Outbox::new(incarnation, lease, memory))
+}
 
 fn memory() -> Arc<Memory> {
     Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true))

@@ -16,8 +16,8 @@ async fn a_read_that_waits_for_an_early_op_is_not_repeated_in_a_busy_loop() {
     let host = Arc::new(RecordingHost::default());
     let options = options(&SimDisk::new(), TestClock::ticking(), NO_CHECKPOINTS);
     let signature = Signature { member: MemberId(1), incarnation: Incarnation(1) };
-    let own = Arc::new(beanpole_coordination::incarnation::OwnIncarnation::new(signature));
-    let outbox = Arc::new(Outbox::new(own, memory()));
+    let own = Arc::new(OwnIncarnation::new(signature));
+    let outbox = outbox(own, memory());
     let replica = applying::replica(options, Arc::clone(&host) as _);
     let Signature { member, incarnation } = signature;
     let parts = vec![Part::Open { member, incarnation, grace_millis: 0 }];

@@ -37,8 +37,11 @@ fn unpacked(archive: &Path) -> SimDisk {
 
 fn put_with_key(body: &'static [u8]) -> Action {
     let hash: [u8; 32] = Sha256::digest(body).into();
-    let key =
-        PutKey { key: Sha256::digest("second-key").into(), body: *hash.first_chunk().unwrap() };
+    let key = PutKey {
+        key: Sha256::digest("second-key").into(),
+        body: *hash.first_chunk().unwrap(),
+        since: None,
+    };
     let key = Some(Box::new(key));
     Action::Put { priority: 7, delay: 0, ttr: 60, body: body.into(), key }
 }

@@ -26,7 +26,6 @@ use super::super::types::{
 };
 use super::*;
 use beanpole_coordination::clock::LogicalClock;
-use beanpole_coordination::incarnation::OwnIncarnation;
 use beanpole_datadir::snapshot::{Call, CallError, Receiver, Response, installed, send};
 use beanpole_datadir::{Host, LogFound, Store, codec};
 use beanpole_queue::{Incarnation, MemberId};
@@ -258,7 +257,7 @@ fn machine(log: &LogStore) -> CheckpointingMachine {
     let upkeep = Upkeep(tokio::spawn(upkeep.run(NoLog)));
     let signature = Signature { member: MemberId(1), incarnation: Incarnation(1) };
     let incarnation = Arc::new(OwnIncarnation::new(signature));
-    let outbox = Arc::new(Outbox::new(Arc::clone(&incarnation), memory()));
+    let outbox = outbox(Arc::clone(&incarnation), memory());
     let (host, state) = (Arc::new(RecordingHost::default()), Arc::clone(&store.state));
     let replica = Replica::new(incarnation, clock(), log.clone(), outbox, host, state);
     CheckpointingMachine {

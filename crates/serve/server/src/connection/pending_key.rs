@@ -51,6 +51,7 @@ impl PendingKey {
         beanpole_queue::PutKey {
             key: Sha256::digest(client + self.key.as_str()).into(),
             body: prepared.unwrap_or_else(|| hash_of(body)),
+            since: None,
         }
     }
 }

@@ -7,6 +7,9 @@
 //! The state has only hashes of the key and the body, which the member that sends the op computes.
 //! A put is a repeat only if its body and tube match too. Tubes are compared by name, because a
 //! tube that is dropped and created again has a new id.
+//!
+//! A put that has waited at an absent member may have been repeated at another. If its key is unknown, it is refused
+//! unless all keys since then are still known.
 
 use std::time::Duration;
 
@@ -15,6 +18,7 @@ use beanpole_protocol::Reply;
 
 use super::commands::NewJob;
 use crate::ids::SessionId;
+use crate::level::Level;
 use crate::log::PutKey;
 use crate::state::digest;
 use crate::state::work::Work;
@@ -37,6 +41,11 @@ pub const KEY_WINDOW: Duration = Duration::from_mins(10);
 const FORGOTTEN_AT_ONCE: usize = 2;
 
 impl Queue {
+    /// The sequence number of the next key, for [`PutKey::since`]. `None` while the level does not allow that field.
+    pub fn next_key(&self) -> Option<u64> {
+        (self.level >= Level::LATE_PUTS).then_some(self.next.key)
+    }
+
     /// Applies a put with a key: creates a job, or returns the id of the one that the key created
     /// before.
     pub(super) fn put_once(
@@ -58,6 +67,9 @@ impl Queue {
             }
             self.forget_key(hash, known.sequence);
         }
+        if key.since.is_some_and(|since| self.has_forgotten_key_since(since)) {
+            return Reply::OutOfMemory;
+        }
         if self.keys.len() >= KEYS_MAX
             && let Some((&sequence, &oldest)) = self.key_order.first_key_value()
         {
@@ -71,6 +83,12 @@ impl Queue {
         assert!(self.keys.insert(hash, persisted), "a key that is known makes no job");
         self.key_order.insert(sequence, hash);
         Reply::Inserted(job.0)
+    }
+
+    /// Whether the key with this sequence number is forgotten or too old. No later key is so before it.
+    fn has_forgotten_key_since(&self, sequence: u64) -> bool {
+        let first = self.key_order.get(&sequence).and_then(|hash| self.keys.get(hash));
+        sequence < self.next.key && first.is_none_or(|key| key.until <= self.clock)
     }
 
     fn forget_old_keys(&mut self) {

@@ -17,6 +17,7 @@ pub use super::limits::{
 };
 use super::peer::Peer;
 use super::precondition::Precondition;
+pub use super::put_key::PutKey;
 use super::transfer::TransferStep;
 use super::unreceived::Unreceived;
 use super::work_scope::WorkScope;
@@ -297,15 +298,6 @@ pub struct Numbered {
     pub answered: u64,
 }
 
-/// Identifies a put that comes again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PutKey {
-    /// SHA-256 of the client's key.
-    pub key: [u8; 32],
-    /// The first bytes of the SHA-256 of the body.
-    pub body: [u8; 16],
-}
-
 impl Action {
     /// True if its client does not wait for the commit.
     pub fn is_early(&self) -> bool {
@@ -325,6 +317,7 @@ impl Action {
     /// The first level at which all members can read the action. It may not be in the log before.
     pub fn level(&self) -> Level {
         match self {
+            Self::Put { key: Some(key), .. } if key.since.is_some() => Level::LATE_PUTS,
             Self::Put { .. }
             | Self::Use { .. }
             | Self::Watch { .. }
@@ -471,6 +464,7 @@ pub enum Action {
         ttr: u32,
         body: Bytes,
         /// A second put with it makes no second job.
+        #[serde(with = "super::put_key")]
         key: Option<Box<PutKey>>,
     },
     Use {

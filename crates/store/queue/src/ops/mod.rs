@@ -9,6 +9,7 @@ mod limits;
 pub(crate) mod log;
 pub(crate) mod peer;
 pub(crate) mod precondition;
+mod put_key;
 pub(crate) mod transfer;
 pub(crate) mod unreceived;
 pub(crate) mod work_scope;

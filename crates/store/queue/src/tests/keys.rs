@@ -153,3 +153,31 @@ fn the_order_in_which_keys_make_room_is_part_of_the_state() {
         KEYS_MAX + 3,
     ));
 }
+
+/// Applies a put that has waited since `stored` keys were stored. Returns how many jobs it has made.
+fn late(player: &mut Player, name: &str, stored: u64) -> u64 {
+    let mut put = super::script::action(&format!("put-once {name} 0 0 60 a"));
+    let Action::Put { key: Some(key), .. } = &mut put else { unreachable!("it has a key") };
+    key.since = Some(Queue::new().next.key + stored);
+    let before = player.queue.next.key;
+    player.ask(1, put);
+    player.queue.next.key - before
+}
+
+#[test]
+fn a_late_put_makes_a_job_only_while_all_keys_since_it_was_sent_are_known() {
+    let mut player = play("");
+    assert_eq!(late(&mut player, "first", 0), 1, "there has been no key");
+    for key in 1..=KEYS_MAX {
+        player.ask(1, super::script::action(&format!("put-once {key} 0 0 60 a")));
+    }
+    assert_eq!(late(&mut player, "first", 0), 0, "its key has made room");
+    assert_eq!(late(&mut player, "1", 0), 0, "its key is known");
+    assert_eq!(late(&mut player, "new", 1), 1, "only an earlier key is forgotten");
+    player.now = player.now.after(KEY_WINDOW);
+    let last = KEYS_MAX as u64 + 1;
+    assert_eq!(late(&mut player, "other", last), 0, "a key is too old, though it is stored");
+    assert_eq!(late(&mut player, "new", last), 0, "its own key is too old");
+    assert_eq!(late(&mut player, "other", last + 1), 1, "there has been no key since");
+    player.queue.check_invariants();
+}

@@ -328,7 +328,7 @@ pub(super) fn action(command: &str) -> Action {
             delay: n(delay),
             ttr: n(ttr),
             body: Bytes::copy_from_slice(body.as_bytes()),
-            key: Some(Box::new(PutKey { key: hash_of(key), body: hash_of(body) })),
+            key: Some(Box::new(PutKey { key: hash_of(key), body: hash_of(body), since: None })),
         },
         ["reserve-half-closed"] => Action::Reserve { wait: Wait::Forever, half_closed: true },
         ["reserve-within", patterns] => Action::ReserveWithin {

@@ -68,6 +68,7 @@ impl Ticker {
     async fn tick(&mut self, delay: Duration) {
         let cluster = Arc::clone(&self.cluster);
         cluster.lease.advance();
+        cluster.outbox.tick(cluster.replica.with_state(|state| state.queue.next_key()));
         let tick = cluster.lease.tick();
         cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
         let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());

@@ -15,9 +15,11 @@ impl Limit {
     pub(super) fn before(name: CommandName, queue: &Queue, session: SessionId) -> Self {
         let (used, limits) = (queue.limits_used(), queue.limits());
         let limit = match name {
-            CommandName::Put => {
-                queue.used_tube_if_full(session).map(|tube| (Cause::MaxJobs, Some(tube.clone())))
-            }
+            CommandName::Put => Some(match queue.used_tube_if_full(session) {
+                Some(tube) => (Cause::MaxJobs, Some(tube.clone())),
+                // It has a key, and has waited while this member was away.
+                None => (Cause::Unavailable, None),
+            }),
             CommandName::Watch if used.watches >= limits.watches => {
                 Some((Cause::WatchesLimit, None))
             }

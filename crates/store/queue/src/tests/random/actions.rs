@@ -73,7 +73,7 @@ fn key(random: &mut Random) -> PutKey {
     let (mut key, mut body) = ([0; 32], [0; 16]);
     key[0] = random.pick(&[1, 2, 3, 4, 5, 6, 7, 8]);
     body[0] = random.pick(&[0, 0, 0, 1]);
-    PutKey { key, body }
+    PutKey { key, body, since: None }
 }
 
 pub(super) fn token(place: usize) -> TokenHash {
