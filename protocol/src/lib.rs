@@ -14,6 +14,7 @@ mod command_line;
 mod commands;
 mod credentials;
 mod duration;
+mod inheritance;
 mod line;
 mod number;
 mod put_key;
@@ -33,6 +34,7 @@ pub use command_decoder::CommandDecoder;
 pub use commands::{Command, CommandName, RESERVE_TIMEOUT_MAX, Rules};
 pub use credentials::{AUTHORIZED, Credentials, DENIED, GREETING, InvalidCredentials};
 pub use duration::{DurationError, format_seconds, parse_millis, parse_seconds};
+pub use inheritance::{EffectiveRule, effective_rules, exemptions, rules_in_force};
 pub use line::LINE_BYTES_MAX;
 pub use put_key::{InvalidPutKey, PUT_KEY_LENGTH_MAX, PutKey};
 pub use rate::Rate;
@@ -42,6 +44,7 @@ pub use request::{Refusal, Request};
 pub use tube_name::{InvalidTubeName, TUBE_NAME_LENGTH_MAX, TubeName};
 pub use tube_pattern::{InvalidTubePattern, TubePattern};
 pub use tube_rules::{
-    MOVER_TUBE, RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, Share, TubeRule, TubeRules,
-    canonical_rule, known_key, rule_name,
+    INHERITANCE_LEVEL, MOVER_TUBE, OFF, RuleError, RuleKey, SCHEDULED_PRIORITY,
+    SCHEDULED_TTR_DEFAULT, Share, TubeRule, TubeRules, canonical_rule, is_off, known_key,
+    rule_name,
 };

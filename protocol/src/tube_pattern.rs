@@ -83,6 +83,27 @@ impl TubePattern {
             && (end.ends_with(other_end) || other_end.ends_with(end))
     }
 
+    /// A text that stands for tubes which match both patterns, if there are any. A pattern that
+    /// [`matches`](Self::matches) the text matches all those tubes.
+    pub fn common_tubes(&self, other: &Self) -> Option<String> {
+        if self.covers(other) {
+            return Some(other.to_string());
+        } else if other.covers(self) {
+            return Some(self.to_string());
+        } else if !self.overlaps(other) {
+            return None;
+        }
+        let [ours, theirs] = [self, other].map(|it| it.0.split('*').collect::<Vec<_>>());
+        let ([start, middle @ .., end], [other_start, other_middle @ .., other_end]) =
+            (&ours[..], &theirs[..])
+        else {
+            return None;
+        };
+        let longer = |a, b| std::cmp::max_by_key(a, b, |it: &&str| it.len());
+        let (start, end) = (longer(start, other_start), longer(end, other_end));
+        Some([&[start], middle, other_middle, &[end]].concat().join("*"))
+    }
+
     /// The order in which patterns win if several match a tube, the first one first: a name before all others,
     /// then the most fixed characters, then the order of their bytes.
     pub fn precedence(&self) -> impl Ord + use<> {

@@ -14,6 +14,12 @@ use crate::tube_name::{InvalidTubeName, TubeName};
 /// `rate` and `coalesce` do not apply to it, and its `stats-tube` does not add up a pool.
 pub const MOVER_TUBE: &str = "beanpole-move";
 
+/// The value that exempts tubes from a rule.
+pub const OFF: &str = "off";
+
+/// The first level of a cluster at which rules are inherited, and can be [`OFF`].
+pub const INHERITANCE_LEVEL: u32 = 7;
+
 /// The priority of jobs that a schedule puts: the first that is not urgent.
 pub const SCHEDULED_PRIORITY: u32 = 1024;
 
@@ -35,16 +41,27 @@ const COUNT_MAX: u64 = 1_000_000_000_000_000;
 /// The largest `weight`. Other tubes of the pool can wait for so many of the tube's jobs.
 const WEIGHT_MAX: u32 = 1000;
 
-/// The largest `max_failures`.
+/// The largest `max_failures` and `max_deliveries`.
 const FAILURES_MAX: u32 = 1_000_000;
 
 /// Derives [`TubeRule`] and the accessors of [`TubeRules`] from the table below.
 macro_rules! tube_rules {
-    ($($(#[$doc:meta])* $key:ident: $rule:ident($value:ty), level $level:literal, $read:expr, $write:expr;)*) => {
+    ($($(#[$doc:meta])* $key:ident: $rule:ident($value:ty), level $level:literal, $read:expr, $write:expr $(, then $off:ident)?;)*) => {
+        /// Which rule is meant, whatever its value is.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum RuleKey {
+            $(#[doc = concat!("See [`TubeRule::", stringify!($rule), "`].")] $rule,)*
+        }
+
+        impl RuleKey {
+            /// All of them, in order.
+            pub const ALL: &'static [Self] = &[$(Self::$rule),*];
+        }
+
         /// One rule. Times are seconds.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum TubeRule {
-            $($(#[$doc])* $rule($value),)*
+            $($(#[$doc])* $rule($value), $(#[doc = "The tubes are exempt from a rule."] $off(RuleKey),)?)*
         }
 
         impl TubeRule {
@@ -58,24 +75,26 @@ macro_rules! tube_rules {
             /// [`RuleError`].
             pub fn read(key: &str, value: &str) -> Result<Self, RuleError> {
                 match known_key(key)? {
-                    $(key @ stringify!($key) => $read(key, value).map(Self::$rule),)*
+                    $(key @ stringify!($key) => match RuleKey::$rule.is_turned_off_by(value) {
+                        true => Ok(Self::Off(RuleKey::$rule)),
+                        false => $read(key, value).map(Self::$rule),
+                    },)*
                     key => unreachable!("{key} is known, so it is in the table"),
                 }
             }
 
             /// Its value, as [`read`](Self::read) takes it.
             pub fn value(&self) -> String {
-                match self { $(Self::$rule(value) => $write(value),)* }
+                match self { $(Self::$rule(value) => $write(value),)* Self::Off(_) => OFF.to_owned() }
             }
 
             /// The first level of a cluster at which all members know the rule.
             pub fn level(&self) -> u32 {
-                match self { $(Self::$rule(_) => $level,)* }
+                match self { $(Self::$rule(_) => $level,)* Self::Off(_) => INHERITANCE_LEVEL }
             }
 
-            fn place(&self) -> usize {
-                enum Place { $($rule,)* }
-                match self { $(Self::$rule(_) => Place::$rule as usize,)* }
+            pub(crate) fn place(&self) -> RuleKey {
+                match self { $(Self::$rule(_) => RuleKey::$rule,)* Self::Off(key) => *key }
             }
         }
 
@@ -92,7 +111,7 @@ macro_rules! tube_rules {
 }
 
 // A row has the key, the variant, the level, and the functions that read and write the value.
-// The log has rules by position, so a new row goes at the end.
+// The log has rules by position, so a new row goes at the end, and `then` gives `Off` its position.
 tube_rules! {
     /// After so many failures, a job goes where `failed_to` says.
     max_failures: MaxFailures(u32), level 2, positive::<FAILURES_MAX>, ToString::to_string;
@@ -130,8 +149,22 @@ tube_rules! {
     jitter: Jitter(u32), level 4, percentage, percentage_text;
     /// How long a job stays with its worker after its TTR has ended.
     overrun: Overrun(u32), level 6, seconds, seconds_text;
-    /// What the pool of this name divides among its tubes; deliveries without it.
-    share: Share(Share), level 6, share, ToString::to_string;
+    /// What the pool of this name divides among its tubes. Without it, deliveries before level 7, and then workers.
+    share: Share(Share), level 6, share, ToString::to_string, then Off;
+    /// A job that comes back from so many deliveries, in whatever way, goes where `failed_to` says.
+    max_deliveries: MaxDeliveries(u32), level 7, positive::<FAILURES_MAX>, ToString::to_string;
+}
+
+impl RuleKey {
+    fn is_turned_off_by(self, typed: &str) -> bool {
+        match self {
+            // For these, `off` is an ordinary value.
+            Self::Coalesce | Self::ScheduleBody => false,
+            // Only one name is lost to tubes.
+            Self::FailedTo | Self::Pool => typed.trim() == OFF,
+            _ => typed.trim().eq_ignore_ascii_case(OFF),
+        }
+    }
 }
 
 /// What a pool divides among its tubes, in proportion to their weights.
@@ -139,7 +172,7 @@ tube_rules! {
 pub enum Share {
     /// The tubes take turns, however long their jobs run.
     Deliveries,
-    /// The tube with the fewest reserved jobs goes next.
+    /// The tube that has had the least of the workers' time goes next; before level 7, that with the fewest reserved jobs.
     Workers,
 }
 
@@ -215,7 +248,12 @@ pub enum RuleError {
 impl TubeRule {
     /// Its key.
     pub fn key(&self) -> &'static str {
-        Self::KEYS[self.place()]
+        Self::KEYS[self.place() as usize]
+    }
+
+    /// Whether it exempts tubes from the rule with its key.
+    pub fn is_off(&self) -> bool {
+        matches!(self, Self::Off(_))
     }
 }
 
@@ -265,6 +303,15 @@ impl TubeRules {
     }
 }
 
+/// Of several rules with the same key, the last one counts.
+impl FromIterator<TubeRule> for TubeRules {
+    fn from_iter<I: IntoIterator<Item = TubeRule>>(all: I) -> Self {
+        let mut rules = Self::default();
+        all.into_iter().for_each(|rule| rules.set(rule));
+        rules
+    }
+}
+
 /// Validates a change of one rule, and returns its key and value in the form that every release accepts.
 /// Requests must use this form: the leader parses them, and it may run an older release.
 ///
@@ -293,6 +340,11 @@ pub fn known_key(typed: &str) -> Result<&'static str, RuleError> {
 /// The documented name of a rule whose key in JSON is `key`.
 pub fn rule_name(key: &str) -> &str {
     if key == "failed_to" { "dead_letter" } else { key }
+}
+
+/// Whether a canonical key and value exempt tubes from a rule.
+pub fn is_off(key: &str, value: &str) -> bool {
+    value == OFF && TubeRule::read(key, value).is_ok_and(|rule| rule.is_off())
 }
 
 fn rule_names() -> String {
@@ -405,97 +457,4 @@ fn schedule(_key: &str, typed: &str) -> Result<String, RuleError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(text: &str) -> Result<TubeRule, RuleError> {
-        let (key, value) = text.split_once('=').expect("it has a value");
-        TubeRule::read(key, value)
-    }
-
-    #[test]
-    fn rules_are_read_as_people_type_them_and_written_in_one_form() {
-        for (typed, written) in [
-            ("max_failures=3", "max_failures=3"),
-            ("Max-Failures= 3 ", "max_failures=3"),
-            ("failed_to=mail.failed", "failed_to=mail.failed"),
-            ("retry_delays=10s, 60,10 min", "retry_delays=10s,1m,10m"),
-            ("Dead-Letter=old", "failed_to=old"),
-            ("schedule=@Weekly", "schedule=0 0 * * 0"),
-            ("expire=1w", "expire=7d"),
-            ("expire=7d", "expire=7d"),
-            ("expire=86401", "expire=86401s"),
-            ("max_jobs=0", "max_jobs=0"),
-            ("max_reserved=10", "max_reserved=10"),
-            ("schedule= */5  * * * mon ", "schedule=*/5 * * * mon"),
-            ("schedule_body={\"a\": 1} ", "schedule_body={\"a\": 1} "),
-            ("schedule_ttr=2h", "schedule_ttr=2h"),
-            ("backoff=10s,60", "backoff=10s,1m"),
-            ("schedule-zone= Etc/GMT+1", "schedule_zone=Etc/GMT+1"),
-            ("pool=orders", "pool=orders"),
-            ("weight=5", "weight=5"),
-            ("rate=100 / sec", "rate=100/s"),
-            ("rate=5/minute", "rate=5/m"),
-            ("rate=5/60m", "rate=5/h"),
-            ("rate=300/15m", "rate=300/15m"),
-            ("coalesce=Yes", "coalesce=true"),
-            ("jitter=20 %", "jitter=20%"),
-            ("overrun=600", "overrun=10m"),
-            ("share= Workers", "share=workers"),
-            ("share=deliveries", "share=deliveries"),
-        ] {
-            let rule = read(typed).expect(typed);
-            assert_eq!(rule.to_string(), written);
-            assert_eq!(read(written), Ok(rule));
-        }
-    }
-
-    #[test]
-    fn a_wrong_rule_is_refused_with_what_is_wanted() {
-        for (typed, words) in [
-            ("max=3", "expected max_failures, dead_letter"),
-            ("max_failures=0", "from 1 to 1000000"),
-            ("max_failures=+3", "invalid max_failures `+3`"),
-            ("failed_to=a b", "invalid tube name"),
-            ("retry_delays=10s,,1m", "such as 90s"),
-            ("retry_delays=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "at most 16"),
-            ("backoff=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "invalid backoff"),
-            ("schedule_zone=../passwd", "IANA time zone"),
-            ("expire=0", "minimum duration is 1s"),
-            ("expire=1M", "M is ambiguous"),
-            ("schedule=@reboot", "five fields"),
-            ("expire=99999999d", "maximum duration is 49710d"),
-            ("schedule=* * *", "five fields"),
-            ("rate=100", "such as 100/s"),
-            ("rate=0/s", "such as 100/s"),
-            ("rate=1/", "such as 100/s"),
-            ("rate=1/2d", "up to a day"),
-            ("weight=1001", "from 1 to 1000"),
-            ("pool=orders.*", "invalid tube name"),
-            ("coalesce=maybe", "true or false"),
-            ("jitter=0.2", "1% to 100%"),
-            ("overrun=0", "`overrun=` removes the rule"),
-            ("share=time", "expected workers or deliveries"),
-        ] {
-            let error = read(typed).expect_err(typed).to_string();
-            assert!(error.contains(words), "{typed}: {error}");
-        }
-        let long = "x".repeat(SCHEDULE_BODY_BYTES_MAX + 1);
-        assert_eq!(TubeRule::read("schedule_body", &long), Err(RuleError::Body));
-    }
-
-    #[test]
-    fn an_empty_value_removes_a_rule() {
-        let mut rules = TubeRules::default();
-        for (key, value) in [("expire", "1h"), ("max_failures", "3"), ("expire", "2h")] {
-            rules.change(key, value).expect(key);
-        }
-        let text: Vec<String> = rules.iter().map(ToString::to_string).collect();
-        assert_eq!(text, ["max_failures=3", "expire=2h"]);
-        assert_eq!((rules.expire(), rules.max_jobs()), (Some(&7200), None));
-        rules.change("max-failures", "").expect("it is a rule");
-        rules.change("expire", " ").expect("it is a rule");
-        assert!(rules.is_empty());
-        assert!(rules.change("nothing", "").is_err());
-    }
-}
+mod tests;

@@ -53,7 +53,7 @@ fn an_unsuitable_tube_is_refused_and_stays_as_it_was() {
         ("--tube filled", "has jobs"),
         ("--tube paused", "is paused"),
         ("--size 1M", "Lower --size"),
-        ("", "\"beanpole tube set 'beanpole-bench' coalesce=false --inherit\""),
+        ("", "\"beanpole tube set 'beanpole-bench' coalesce=false\""),
     ] {
         expect_refusal(&server.machine, &format!("{} {options}", server.address()), 1, words);
         assert_eq!(jobs(server.client()), 1, "{options}");

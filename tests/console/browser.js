@@ -181,7 +181,7 @@ const scenarios = {
     await visit("rules", button(page, "Save rules"));
     assert.deepStrictEqual(await page.getByRole("term").allInnerTexts(), ["Max jobs"]);
     await button(page, "Save rules").click();
-    await page.getByText("inherited from bill*").waitFor();
+    await page.getByText("(from bill*)").waitFor();
     await visit("pause", link(page, "Pause"));
     await link(page, "Cancel").click();
     await visit("job", firstRow(page));

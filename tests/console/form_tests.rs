@@ -62,19 +62,18 @@ impl Scene {
 #[test]
 fn the_rules_form_edits_only_its_tube_and_keeps_inherited_rules() {
     let scene = Scene::new();
-    scene.tube(&["set", "*", "max_failures=3", "failed_to=failed"]);
+    scene.tube(&["set", "*", "max_failures=3", "expire=1h", "rate=9/s"]);
     let mut expected = scene.rules();
     let form = scene.form("/tube?name=video", "/rules");
     scene.submit("/rules", &form, 303);
     assert_eq!(scene.rules(), expected);
     scene.submit("/rules", &form.with("max_jobs", "5"), 303);
-    scene.submit("/rules", &scene.form("/tube?name=failed", "/rules").with("max_jobs", "6"), 303);
-    expected["video"] = json!({"max_failures": "3", "failed_to": "failed", "max_jobs": "5"});
-    expected["failed"] = json!({"max_failures": "3", "max_jobs": "6"});
-    assert_eq!(scene.rules(), expected);
     let emptied =
-        scene.form("/tube?name=mail", "/rules").with("max_failures", "").with("failed_to", "");
-    assert!(scene.submit("/rules", &emptied, 400).contains("would still apply"));
+        scene.form("/tube?name=mail", "/rules").with("max_failures", "").with("expire", "");
+    scene.submit("/rules", &emptied.with("burst", "2"), 303);
+    expected["video"] = json!({"expire": "1h", "max_jobs": "5"});
+    expected["mail"] = json!({"max_failures": "off", "expire": "off", "rate": "9/s", "burst": "2"});
+    assert_eq!(scene.rules(), expected);
 }
 
 #[test]

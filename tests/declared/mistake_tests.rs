@@ -113,11 +113,10 @@ fn a_check_finds_what_the_commands_refuse_and_a_start_only_warns() {
         &format!("{} --check-config", member(&scene, 3)),
         "not in the peer list",
     );
-    scene.declare(1, "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nmax_failures = 3");
+    scene.declare(1, "[tubes.'*']\nexpire = '1h'\n[tubes.a]\nmax_failures = 3");
     let warned = host.run(&check);
     assert!(
-        warned.code == Some(0)
-            && ["backoff", "max_jobs"].iter().all(|it| warned.stderr.contains(it)),
+        warned.code == Some(0) && ["backoff", "expire"].iter().all(|it| warned.stderr.contains(it)),
         "{warned:?}"
     );
     for (tables, words) in [
@@ -191,4 +190,35 @@ fn a_restored_member_takes_the_port_of_its_declaration() {
     );
     scene.form();
     assert_eq!(scene.status(1)["jobs"], 1);
+}
+
+#[test]
+fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rules() {
+    let scene = Scene::new(3);
+    let (host, check) = (&scene.hosts[0], format!("{} --check-config", member(&scene, 0)));
+    crate::released::place_last_release("hidden", &host.data());
+    host.create("").kill();
+    let broad = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+    scene.declare(1, broad);
+    let warned = host.run(&check);
+    assert!(warned.stderr.contains(r#"add max_jobs = "off""#), "{warned:?}");
+
+    scene.declare(1, &format!("{broad}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    let checked = host.run(&check);
+    assert!(checked.code == Some(0) && !checked.stderr.contains("inherits"), "{checked:?}");
+    scene.start(0);
+    scene.until_voting(1);
+    let shown = |tube: &str| scene.command(0, &format!("tube show {tube}"));
+    wait_until("the rules are set", PATIENCE, || shown("*").contains("max_jobs  9"));
+    let has_limit = |tube| shown(tube).contains(" 9");
+    assert_eq!(["a", "b", "c"].map(has_limit), [false, false, true]);
+    assert!(!scene.command(0, "cluster status").contains("cannot set"));
+
+    scene.command(0, "cluster finish-upgrade");
+    assert_eq!(["a", "b", "c"].map(has_limit), [false, false, true]);
+    wait_until("only the declared rules are left", PATIENCE, || !shown("b").contains("coalesce"));
+    assert!(shown("b").contains("max_jobs  off"), "{}", shown("b"));
+    scene.declare(1, broad);
+    wait_until("the tube inherits", PATIENCE, || has_limit("a"));
+    assert!(!host.run(&check).stderr.contains("inherits"));
 }

@@ -61,6 +61,11 @@ impl Framework {
         }
     }
 
+    /// The manual's command for the tube rules.
+    pub(super) fn rules(self) -> String {
+        snippet(&format!("# Set the tube rules for {self:?}"))
+    }
+
     /// The shell command of a worker.
     pub(super) fn worker(self) -> String {
         snippet(&format!("# Run a {self:?} worker"))

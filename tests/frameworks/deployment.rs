@@ -48,10 +48,7 @@ impl Deployment {
         let options = ClusterOptions { has_tls: true, flags, ..cluster_options() };
         let cluster = Cluster::start_with(options).expect("it needs no privileges");
         cluster.certificates().add(&["app-1"]).expect("the name is new");
-        succeed(
-            shell(dir.path(), &snippet("# Set the tube rules"))
-                .env("BEANPOLE_DATA_DIR", cluster.data(0)),
-        );
+        succeed(shell(dir.path(), &framework.rules()).env("BEANPOLE_DATA_DIR", cluster.data(0)));
         let port = free_port();
         framework.install(dir.path(), port);
         // In `default`, a client that forgets its tube would go unnoticed.

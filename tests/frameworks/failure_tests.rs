@@ -15,12 +15,12 @@ use crate::support::{
 };
 
 /// A server with the manual's rules and a port for metrics, and its agent.
-fn deploy(dir: &Path) -> (Server, Agent) {
+fn deploy(framework: Framework, dir: &Path) -> (Server, Agent) {
     let (data, flags) = (dir.join("data"), vec!["--metrics=0".to_owned()]);
     let options = ServerOptions { data: Some(data.clone()), flags, ..over_tcp() };
     let server = Server::start(Target::Beanpole, options);
     // A shorter backoff only saves time.
-    let rules = snippet("# Set the tube rules").replace("backoff=5s", "backoff=1s");
+    let rules = framework.rules().replace("backoff=5s", "backoff=1s");
     succeed(shell(dir, &rules).env("BEANPOLE_DATA_DIR", data));
     let agent = agent_of(&[([127, 0, 0, 1], server.port().expect("it has a port")).into()]);
     (server, agent)
@@ -56,7 +56,7 @@ fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
         return left_out("Laravel's failed jobs on beanstalkd: it is not installed");
     }
     let dir = tempfile::tempdir().unwrap();
-    let (_server, agent) = deploy(dir.path());
+    let (_server, agent) = deploy(Framework::Laravel, dir.path());
     let beanstalkd = Server::start(Target::Beanstalkd, over_tcp());
     let [ours, theirs] = thread::scope(|scope| {
         let ports = [agent.address().port(), beanstalkd.port().unwrap()];
@@ -75,12 +75,32 @@ fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
+fn laravel_retries_at_the_ttr_if_a_child_of_the_killed_worker_keeps_its_socket() {
+    if !Framework::Laravel.is_installed() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (_server, agent) = deploy(Framework::Laravel, dir.path());
+    // The worker of `default` also serves the shops.
+    let pool = snippet("# Let the shops take turns").replace("pool=orders", "pool=default");
+    succeed(shell(dir.path(), &pool).env("BEANPOLE_DATA_DIR", dir.path().join("data")));
+    let mut site = Site::install(Framework::Laravel, agent.address().port(), "orphan.php");
+    let config = "config/queue.php";
+    site.write(config, &site.read(config).replace("'retry_after' => 90", "'retry_after' => 4"));
+    site.console("produce");
+    site.work_until("both jobs are retried", |site| site.read("done").lines().count() == 2);
+    // The children still have their sockets, so no disconnect has returned the jobs.
+    assert_eq!([site.stat("stats", "job-timeouts"), site.stat("stats", "current-workers")], [2, 3]);
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
 fn symfony_runs_a_handler_that_takes_three_ttrs_once() {
     if !Framework::Symfony.is_installed() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let (_server, agent) = deploy(dir.path());
+    let (_server, agent) = deploy(Framework::Symfony, dir.path());
     let mut site = Site::install(Framework::Symfony, agent.address().port(), "workload.php");
     let config = "config/packages/messenger.yaml";
     assert!(site.read(config).contains("ttr: 90"));
@@ -110,7 +130,7 @@ fn symfony_keeps_a_message_in_the_failure_transport_without_an_alert() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let (server, agent) = deploy(dir.path());
+    let (server, agent) = deploy(Framework::Symfony, dir.path());
     let target = format!("127.0.0.1:{}", metrics::port(&server.log()).unwrap());
     let jobs = [("queue", "/metrics"), ("queue-tubes", "/metrics/tubes")].map(|(name, path)| {
         serde_json::json!({

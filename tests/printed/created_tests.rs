@@ -11,20 +11,19 @@ const ALERTS: &str = include_str!("../../packaging/prometheus/beanpole.rules.yml
 fn a_pasted_command_changes_the_cluster_whose_message_named_it() {
     let terminal = Terminal::new();
     let _server = terminal.create();
-    for (options, tube) in [(LOCAL, "'a;$(b)'"), (REMOTE, "'c*'")] {
-        let line = format!("beanpole tube set {tube} max_reserved=3 {options}");
-        let rules = terminal.paste(&terminal.advised(&line, "beanpole tube set"), &["rules"]);
-        assert!(rules.contains("max_jobs") && rules.contains("max_reserved"), "{rules}");
+    let top = "beanpole top --once --every 1";
+    let backups = [
+        format!("{top} {LOCAL}"),
+        format!("{top} {REMOTE}"),
+        format!(r#"export BEANPOLE_DATA_DIR="it's mine"; {top}"#),
+        format!("export BEANPOLE_PROFILE='my staging'; {top}"),
+    ];
+    let backups = backups.map(|line| terminal.advised(&line, "beanpole backup"));
+    for (at, backup) in backups.iter().enumerate() {
+        // The directory may have a longer series.
+        assert!(!backup.contains("--keep"), "{backup}");
+        terminal.paste(&backup.replace("DIR", &format!("copy-{at}")), &[]);
     }
-    for (variable, tube) in [(r#"DATA_DIR="it's mine""#, "d"), ("PROFILE='my staging'", "e")] {
-        let line = format!("export BEANPOLE_{variable}; beanpole tube set {tube} max_reserved=3");
-        terminal.paste(&terminal.advised(&line, "beanpole tube set"), &["rules"]);
-    }
-    let backup =
-        terminal.advised(&format!("beanpole top --once --every 1 {REMOTE}"), "beanpole backup");
-    // The directory may have a longer series.
-    assert!(!backup.contains("--keep"), "{backup}");
-    terminal.paste(&backup.replace("DIR", "copy"), &[]);
     terminal.expect_gone("(backup)");
 }
 

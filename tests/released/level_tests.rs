@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Left, NEWEST, format_of, left};
+use super::{Left, NEWEST, format_of, left, place_last_release};
 use crate::support::{
     Cluster, ClusterOptions, Machine, PATIENCE, Process, Server, ServerOptions, Target,
     cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
@@ -107,10 +107,8 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
 
 /// A host whose member has the queue of a single server of the last release.
 fn upgraded_host() -> Machine {
-    let (left, host) = (Left::of_format(RELEASED, "pools"), Machine::new());
-    let moved =
-        fs::create_dir_all(host.data()).and_then(|()| fs::rename(left.data(1), host.data()));
-    moved.expect("both are temporary");
+    let host = Machine::new();
+    place_last_release("pools", &host.data());
     host
 }
 
@@ -218,4 +216,35 @@ fn a_single_server_waits_for_a_day_or_for_the_command() {
             assert_eq!((status(&data)["level"].clone(), format_of(&data)), (NEWEST.into(), NEWEST));
         }
     }
+}
+
+#[test]
+fn the_rise_keeps_the_rules_of_each_tube_and_allows_off() {
+    let left = Left::of_format(6, "hidden");
+    let mut server = left.single();
+    let run = |line: &str| run_to_end(&mut left.command(line)).unwrap();
+    let values = |tube: &str| {
+        let shown = run(&format!("tube show {tube} --json")).stdout;
+        serde_json::from_str::<Value>(&shown).unwrap()["rules"][0]["values"].take()
+    };
+    for rule in ["max_jobs=off", "dead_letter=off", "max_deliveries=3"] {
+        let refused = run(&format!("tube set new {rule}"));
+        assert!(refused.code == Some(1) && refused.stdout.contains("level 7"), "{refused:?}");
+    }
+    assert!(run("tube set alone rate=1/s").stdout.contains("no longer apply to alone: max_f"));
+    run("tube set copy rate=1/s --inherit");
+    assert_eq!(values("copy"), json!({"max_failures": "1", "max_jobs": "2", "rate": "1/s"}));
+
+    let tubes =
+        ["alone", "copy", "late", "late-news", "late-mail", "late-video", "late-news.europe"];
+    let mut expected = tubes.map(values);
+    for limited in &mut expected[4..] {
+        limited["overrun"] = json!("10m");
+    }
+    assert_eq!(run("cluster finish-upgrade").code, Some(0));
+    assert_eq!(tubes.map(values), expected);
+    server.restart();
+    assert_eq!(tubes.map(values), expected);
+    assert_eq!(run("tube set new max_jobs=off").code, Some(0));
+    assert_eq!(values("new"), json!({"max_failures": "1"}));
 }

@@ -178,6 +178,13 @@ impl Left {
     }
 }
 
+/// Creates `data` with the queue of a single server of the last release, whose level has yet to rise.
+pub(crate) fn place_last_release(scene: &str, data: &Path) {
+    let left = Left::of_format(NEWEST - 1, scene);
+    let moved = fs::create_dir_all(data).and_then(|()| fs::rename(left.data(1), data));
+    moved.expect("both are temporary");
+}
+
 /// The format that a version must know to start with this directory.
 fn format_of(directory: &Path) -> u32 {
     let identity = fs::read(directory.join("identity")).expect("a server was here");

@@ -1,5 +1,6 @@
 //! Rules of tubes on real members. What each rule does is tested in `crates/store/queue`.
 
+mod default_tests;
 mod note_tests;
 mod overrun_tests;
 mod schedule_tests;

@@ -20,5 +20,10 @@ fn an_inherited_rule_and_the_limits_of_a_pool_are_pointed_out() {
         notes(&["show", "shop.1"]).contains("the pattern 'shop' matches shop, which is the pool")
     );
     assert!(notes(&["set", "shop.1", "pool="]).contains("pool of 'shop.*' applies to shop.1"));
-    assert!(!notes(&["set", "shop.1", "pool=", "max_jobs=9"]).contains("applies to"));
+    assert!(!notes(&["set", "shop.1", "pool=off"]).contains("applies to"));
+    assert!(notes(&["set", "shop.1", "weight=2"]).contains("weight has no effect"));
+    assert!(!notes(&["set", "shop.2", "weight=2"]).contains("weight has no effect"));
+    assert!(notes(&["set", "shop.2", "jitter=5%"]).contains("jitter has no effect"));
+    assert!(notes(&["set", "shop", "max_reserved=2"]).contains("set overrun for 'shop.*'"));
+    assert!(!notes(&["set", "shop.*", "overrun=1m"]).contains("set overrun"));
 }

@@ -1,4 +1,4 @@
-//! `tube failed`, `tube retry` and `tube set --inherit` on real servers. The rules are tested in `crates/store/queue`.
+//! `tube failed`, `tube retry` and `tube set` on real servers. The rules are tested in `crates/store/queue`.
 
 use std::fs;
 use std::path::Path;
@@ -168,16 +168,16 @@ fn records_survive_eviction_restart_backup_and_recovery() {
 fn set_names_the_rules_that_stop_applying_and_inherit_copies_them() {
     let cluster = cluster_of(1);
     let data = cluster.data(0);
-    tube(&data, "set * max_failures=3");
+    tube(&data, "set * max_failures=3 expire=1h");
     let shown = tube(&data, "set a max_jobs=1000");
-    assert!(shown.contains("rules of * no longer apply to a: max_failures=3"), "{shown}");
-    assert_eq!(
-        json(&data, "set b max_jobs=1")["dropped"][0]["values"],
-        json!({"max_failures": "3"})
-    );
+    assert!(shown.contains("rules of * no longer apply to a: expire=1h."), "{shown}");
+    assert_eq!(json(&data, "set b max_jobs=1")["dropped"][0]["values"], json!({"expire": "1h"}));
     for line in ["set a --inherit", "set c max_jobs=1000 --inherit"] {
         let set = json(&data, line);
-        assert_eq!(set["rules"][0]["values"], json!({"max_failures": "3", "max_jobs": "1000"}));
+        assert_eq!(
+            set["rules"][0]["values"],
+            json!({"expire": "1h", "max_failures": "3", "max_jobs": "1000"})
+        );
         assert_eq!(set["dropped"], Value::Null);
     }
 }

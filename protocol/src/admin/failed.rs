@@ -22,12 +22,20 @@ pub enum FailureReason {
     Buried,
     /// It waits in a dead-letter tube and has no failure record.
     Unknown,
+    /// It came back from the last delivery that `max_deliveries` allows.
+    TooManyDeliveries,
 }
 
 impl FailureReason {
     /// All reasons.
-    pub const ALL: [Self; 5] =
-        [Self::TtrExpired, Self::WorkerDisconnected, Self::JobExpired, Self::Buried, Self::Unknown];
+    pub const ALL: [Self; 6] = [
+        Self::TtrExpired,
+        Self::WorkerDisconnected,
+        Self::JobExpired,
+        Self::Buried,
+        Self::Unknown,
+        Self::TooManyDeliveries,
+    ];
 
     /// Its name in JSON, flags and addresses.
     pub const fn name(self) -> &'static str {
@@ -35,6 +43,7 @@ impl FailureReason {
             Self::TtrExpired => "ttr-expired",
             Self::WorkerDisconnected => "worker-disconnected",
             Self::JobExpired => "job-expired",
+            Self::TooManyDeliveries => "too-many-deliveries",
             Self::Buried => "buried",
             Self::Unknown => "unknown",
         }
@@ -46,6 +55,7 @@ impl FailureReason {
             Self::TtrExpired => "TTR expired",
             Self::WorkerDisconnected => "worker disconnected",
             Self::JobExpired => "job expired",
+            Self::TooManyDeliveries => "too many deliveries",
             Self::Buried => "buried",
             Self::Unknown => "unknown",
         }

@@ -179,7 +179,7 @@ fn replies_are_those_that_releases_send() {
         "inserted": Reply::Inserted { .. } => Reply::Inserted { id: 901 },
         "rules": Reply::Rules { .. } => {
             let values = [("max_failures".to_owned(), "3".to_owned())].into();
-            Reply::Rules { rules: vec![PatternRules { pattern: "mail.*".into(), values }] }
+            Reply::Rules { rules: vec![PatternRules { pattern: "mail.*".into(), values, inherits: false }] }
         },
         "failed": Reply::Failed(_) => Reply::Failed(failed_summary()),
         "schedules": Reply::Schedules { .. } => Reply::Schedules { schedules: vec![schedule()] },
@@ -242,7 +242,8 @@ fn failed_summary() -> FailedSummary {
         jobs: 2,
     };
     FailedSummary {
-        groups: FailureReason::ALL.map(group).into(),
+        // Those that the first release with this reply knew.
+        groups: FailureReason::ALL.into_iter().take(5).map(group).collect(),
         left_out: 1,
         jobs: 11,
         unknown: 2,

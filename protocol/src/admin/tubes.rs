@@ -444,10 +444,13 @@ pub struct PatternRules {
     pub pattern: String,
     /// The values by their keys, as people type them.
     pub values: BTreeMap<String, String>,
+    /// Whether its tubes also get rules from less specific patterns. That depends only on the cluster's level.
+    #[serde(default)]
+    pub inherits: bool,
 }
 
 impl PatternRules {
-    /// Whether a tube matches. Of the patterns in a reply, the first that matches is in force.
+    /// Whether a tube matches.
     pub fn matches(&self, tube: &str) -> bool {
         TubePattern::new(&self.pattern).is_ok_and(|pattern| pattern.matches(tube))
     }

@@ -18,9 +18,9 @@ use super::selection::{
 use crate::commands::values::read_tube;
 use beanpole_system::progress::say;
 
-const REASONS: [&str; 5] = {
-    let [first, second, third, fourth, fifth] = FailureReason::ALL;
-    [first.name(), second.name(), third.name(), fourth.name(), fifth.name()]
+const REASONS: [&str; 6] = {
+    let [first, second, third, fourth, fifth, sixth] = FailureReason::ALL;
+    [first.name(), second.name(), third.name(), fourth.name(), fifth.name(), sixth.name()]
 };
 
 /// List failed and buried jobs with their origin and reason

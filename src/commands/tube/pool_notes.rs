@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::member::Member;
-use beanpole_protocol::TubePattern;
+use beanpole_admin::inheritance::{effective, in_force};
 use beanpole_protocol::admin::PatternRules;
+use beanpole_protocol::{OFF, TubePattern};
 use beanpole_system::progress::say;
 
 /// Says where the other jobs are, if a command on jobs names a pool.
@@ -19,19 +20,16 @@ pub(super) async fn of_jobs(member: &Member, tubes: &TubePattern) {
     }
 }
 
-/// Explains the rules that apply to each pool which `tubes` matches, or feeds through the `applying` rules.
-pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern, applying: Option<&PatternRules>) {
-    let fed = applying.and_then(|it| it.values.get("pool"));
-    let pools: BTreeSet<_> = all.iter().filter_map(|it| it.values.get("pool")).collect();
-    for pool in pools.into_iter().filter(|pool| fed == Some(pool) || tubes.matches(pool)) {
-        if let Some(own) =
-            all.iter().find(|it| it.matches(pool)).filter(|it| !it.values.contains_key("pool"))
-            && let Some(patterns) = patterns_of(all, pool)
-        {
+/// Explains the limits of each pool which `tubes` matches or feeds.
+pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern) {
+    for pool in pools_of(all, tubes) {
+        let is_limit = |key| ["max_reserved", "rate"].contains(&key);
+        for limit in effective(all, pool).iter().filter(|it| is_limit(it.key) && it.value != OFF) {
             say(&format!(
-                "note: the pattern '{}' matches {pool}, which is the pool of {patterns}. If it has max_reserved or rate, \
-                 that limits the whole pool. Except for share, its other rules do not apply to the pool's tubes\n",
-                own.pattern
+                "note: the pattern '{}' matches {pool}, which is the pool of {}. So its {} limits the whole pool\n",
+                limit.pattern,
+                patterns_of(all, pool).unwrap_or_default(),
+                limit.key
             ));
         }
     }
@@ -39,34 +37,36 @@ pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern, applying: Opti
 
 /// Warns if `tubes` has `share`, but names no pool. That is allowed, because the pool's rule may be set next.
 pub(super) fn of_unused_share(all: &[PatternRules], tubes: &TubePattern) {
-    let has_share =
-        all.iter().any(|it| it.pattern == tubes.as_str() && it.values.contains_key("share"));
-    let mut pools = all.iter().filter_map(|it| it.values.get("pool"));
-    if has_share && !pools.any(|pool| tubes.matches(pool)) {
+    let own = all.iter().find(|it| it.pattern == tubes.as_str());
+    let has_share = own.and_then(|it| it.values.get("share")).is_some_and(|it| it != OFF);
+    if has_share && !pools(all).any(|pool| tubes.matches(pool)) {
         say(&format!("warning: share has no effect yet, because no pool is named {tubes}\n"));
     }
 }
 
-/// Warns if `tubes` has `overrun`, but other patterns under a `max_reserved` have none.
+/// Warns if a pool of `tubes` has `max_reserved`, which implies no `overrun` for the pool's other tubes.
 pub(super) fn of_missing_overrun(all: &[PatternRules], tubes: &TubePattern) {
-    let has = |rules: &PatternRules, key: &str| rules.values.contains_key(key);
-    let pool_of = |rules: &PatternRules| {
-        let pool = rules.values.get("pool")?;
-        all.iter().find(|it| it.matches(pool))
-    };
-    let is_limited = |rules: &PatternRules| {
-        has(rules, "max_reserved") || pool_of(rules).is_some_and(|pool| has(pool, "max_reserved"))
-    };
-    let lacking = all.iter().filter(|it| is_limited(it) && !has(it, "overrun"));
-    let lacking: Vec<String> = lacking.map(|it| format!("'{}'", it.pattern)).collect();
-    if !lacking.is_empty()
-        && all.iter().any(|it| it.pattern == tubes.as_str() && has(it, "overrun"))
-    {
-        say(&format!(
-            "note: slow jobs can still exceed max_reserved, until you also set overrun for {}\n",
-            lacking.join(", ")
-        ));
+    let is_limited = |pool: &&String| in_force(all, pool).contains_key("max_reserved");
+    for pool in pools_of(all, tubes).into_iter().filter(is_limited) {
+        let lacks =
+            |it: &&PatternRules| effective(all, &it.pattern).iter().all(|it| it.key != "overrun");
+        let lacking: Vec<_> = all.iter().filter(lacks).cloned().collect();
+        if let Some(patterns) = patterns_of(&lacking, pool) {
+            say(&format!(
+                "note: slow jobs can still exceed the max_reserved of {pool}, until you set overrun for {patterns}\n"
+            ));
+        }
     }
+}
+
+fn pools(all: &[PatternRules]) -> impl Iterator<Item = &String> {
+    all.iter().filter_map(|it| it.values.get("pool")).filter(|pool| *pool != OFF)
+}
+
+/// The pools that `tubes` matches or feeds.
+fn pools_of<'a>(all: &'a [PatternRules], tubes: &TubePattern) -> BTreeSet<&'a String> {
+    let fed = in_force(all, tubes.as_str()).remove("pool");
+    pools(all).filter(|pool| fed.as_ref() == Some(pool) || tubes.matches(pool)).collect()
 }
 
 fn patterns_of(all: &[PatternRules], pool: &str) -> Option<String> {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 
-use beanpole_admin::{RequestError, inheritance};
+use beanpole_admin::inheritance::{self, SourcedRule};
+use beanpole_admin::{RequestError, rule_warnings};
 use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus};
-use beanpole_protocol::{TubePattern, canonical_rule, rule_name};
+use beanpole_protocol::{OFF, TubePattern, canonical_rule, rule_name};
 use beanpole_system::progress::say;
 
 use super::member::Member;
@@ -17,6 +18,7 @@ use super::{pool_notes, table};
 const RULES_HELP: &str = "\
 Rules:
   max_failures=3              Bury a job at its third failure (TTR expiry or worker disconnect)
+  max_deliveries=10           Bury a job when it comes back from its tenth delivery, also by release
   dead_letter=failed          Move failed and expired jobs to this tube instead of burying them
   backoff=10s,1m,10m          Delay a job after each failure; the last value repeats
   retry_delays=10s,1m         Like backoff, but only after a TTR expiry
@@ -27,7 +29,7 @@ Rules:
   max_reserved=10             Limit the number of reserved jobs
   pool=orders                 Deliver the jobs to whoever watches this tube; the tubes take turns
   weight=5                    The tube's share of its pool (default: 1)
-  share=workers               On a pool's own name: share its workers, not its deliveries
+  share=deliveries            On a pool's own name: share its deliveries, not its workers' time
   rate=100/s                  Limit deliveries per second, minute (/m) or hour (/h)
   burst=50                    Deliveries that rate allows at once (default: those of 0.1 s)
   coalesce=true               A put creates no job if one is ready, or due no later
@@ -36,7 +38,8 @@ Rules:
   schedule_body=TEXT          Body of the scheduled job (default: empty)
   schedule_ttr=10m            TTR of the scheduled job (default: 60s)
 
-Only the most specific pattern applies to a tube: rules are not merged. See --inherit.";
+Each rule comes from the most specific pattern that sets it, and the value off exempts a tube. Only
+expire, coalesce and schedules are not inherited. max_reserved and schedule imply overrun=10m.";
 
 /// Set rules of the tubes that match a pattern
 #[derive(Debug, Args)]
@@ -46,11 +49,11 @@ pub(super) struct Set {
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: TubePattern,
 
-    /// Also copy the rules that these tubes would get from a less specific pattern
-    #[arg(long)]
+    /// Copy the rules of a less specific pattern, for scripts from before rules were inherited
+    #[arg(long, hide = true)]
     inherit: bool,
 
-    /// A rule, as in max_failures=3; an empty value removes it
+    /// A rule, as in max_failures=3; off exempts the tubes from it, and an empty value removes it
     #[arg(value_name = "KEY=VALUE", required_unless_present = "inherit", value_parser = read_rule)]
     rules: Vec<(&'static str, String)>,
 }
@@ -70,6 +73,9 @@ pub(super) struct RulesReport {
     of: Option<TubePattern>,
     #[serde(flatten)]
     rules: Reply,
+    /// Where the rules of a tube or a pattern come from.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sources: Vec<SourcedRule>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     schedules: Vec<ScheduleStatus>,
     /// The rules of other patterns that have stopped applying to some tubes.
@@ -80,7 +86,7 @@ pub(super) struct RulesReport {
 impl RulesReport {
     pub(super) fn text(&self) -> String {
         let Some(of) = &self.of else { return self.with_schedules(table::text(&self.rules)) };
-        let mut text = self.with_schedules(table::rules(of, &self.rules));
+        let mut text = self.with_schedules(table::rules(of, &self.sources));
         for rules in &self.dropped {
             text += &format!("\n{}", table::dropped(of, rules));
         }
@@ -100,7 +106,7 @@ impl Set {
         if self.inherit
             && let Some(parent) = inheritance::parent(&before, tubes)
         {
-            inheritance::inherit(&mut change, parent, &before);
+            inheritance::copy(&mut change, parent, &before);
         }
         let dropped = inheritance::dropped(&change, &before);
         let after = member.client.change_rules(change).await?;
@@ -109,7 +115,7 @@ impl Set {
         pool_notes::of_unused_share(&after, tubes);
         pool_notes::of_missing_overrun(&after, tubes);
         let own = after.iter().filter(|it| it.pattern == tubes.as_str());
-        own.flat_map(|it| beanpole_admin::rule_warnings(&it.values))
+        own.flat_map(|it| rule_warnings(it, &after))
             .for_each(|it| say(&format!("warning: {it}\n")));
         Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
     }
@@ -117,7 +123,7 @@ impl Set {
     /// A framework cleans up only after jobs that reach a worker.
     fn note_skipped_jobs(&self) {
         let skips = |it: &&(&str, String)| {
-            ["coalesce", "expire"].contains(&it.0) && !["", "false"].contains(&it.1.as_str())
+            ["coalesce", "expire"].contains(&it.0) && !["", "false", OFF].contains(&it.1.as_str())
         };
         for (key, _) in self.rules.iter().filter(skips) {
             say(&format!(
@@ -127,18 +133,16 @@ impl Set {
         }
     }
 
-    /// A pattern without rules does not exist, so it cannot take a rule of a less specific one away.
+    /// Whoever removes a rule may not expect that of a less specific pattern to take its place.
     fn warn_of_remaining(&self, all: &[PatternRules]) {
         let tubes = &self.tubes;
-        if all.iter().all(|it| it.pattern != tubes.as_str())
-            && let Some(parent) = inheritance::parent(all, tubes)
-            && let Some((key, _)) = self.rules.iter().find(|it| parent.values.contains_key(it.0))
-        {
-            say(&format!(
-                "warning: {} of '{}' applies to {tubes}, which has no rules of its own. To exempt it, give it another rule\n",
-                rule_name(key),
-                parent.pattern
-            ));
+        for rule in inheritance::effective(all, tubes.as_str()) {
+            if rule.value != OFF && self.rules.contains(&(rule.key, String::new())) {
+                let (name, pattern) = (rule_name(rule.key), &rule.pattern);
+                say(&format!(
+                    "warning: {name} of '{pattern}' applies to {tubes}. To exempt it, set {name}=off\n"
+                ));
+            }
         }
     }
 }
@@ -166,13 +170,14 @@ fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String
 }
 
 async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern>) -> RulesReport {
-    let rules = match of {
+    let (rules, sources) = match of {
         Some(of) => {
-            let applying = chosen(all.clone(), of);
-            pool_notes::of_rules(&all, of, applying.first());
-            applying
+            pool_notes::of_rules(&all, of);
+            let rules = chosen(&all, of);
+            let sources = rules.as_ref().map(|_| inheritance::effective(&all, of.as_str()));
+            (Vec::from_iter(rules), sources.unwrap_or_default())
         }
-        None => all,
+        None => (all, Vec::new()),
     };
     let mut schedules = Vec::new();
     if rules.iter().any(|rules| rules.values.contains_key("schedule")) {
@@ -180,16 +185,22 @@ async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern
         schedules = member.client.schedules().await.unwrap_or_default();
         schedules.retain(|schedule| rules.iter().any(|rules| rules.pattern == schedule.tube));
     }
-    RulesReport { of: of.cloned(), rules: Reply::Rules { rules }, schedules, dropped: Vec::new() }
+    RulesReport {
+        of: of.cloned(),
+        rules: Reply::Rules { rules },
+        sources,
+        schedules,
+        dropped: Vec::new(),
+    }
 }
 
-/// The rules in force for a tube, or those of a pattern. `rules` are in the order in which patterns win.
-fn chosen(rules: Vec<PatternRules>, of: &TubePattern) -> Vec<PatternRules> {
-    let matches = |rules: &PatternRules| match of.name() {
-        Some(tube) => rules.matches(tube.as_str()),
-        None => rules.pattern == of.as_str(),
+/// The rules in force for a tube, under its most specific pattern, or the own rules of a wildcard.
+fn chosen(all: &[PatternRules], of: &TubePattern) -> Option<PatternRules> {
+    let Some(tube) = of.name() else {
+        return all.iter().find(|it| it.pattern == of.as_str()).cloned();
     };
-    rules.into_iter().find(matches).into_iter().collect()
+    let first = all.iter().find(|it| it.matches(tube.as_str()))?;
+    Some(PatternRules { values: inheritance::in_force(all, tube.as_str()), ..first.clone() })
 }
 
 #[cfg(test)]
@@ -208,17 +219,18 @@ mod tests {
     }
 
     #[test]
-    fn a_tube_has_the_rules_of_the_first_pattern_that_matches() {
+    fn a_tube_is_shown_under_the_first_pattern_that_matches() {
         let rules = ["mail", "mail.*", "*"].map(|pattern| PatternRules {
             pattern: pattern.to_owned(),
             values: Default::default(),
+            inherits: true,
         });
         for (asked, found) in
             [("mail", "mail"), ("mail.in", "mail.*"), ("x", "*"), ("mail.*", "mail.*"), ("m*", "")]
         {
             let of = TubePattern::new(asked).expect(asked);
-            let chosen = chosen(rules.to_vec(), &of);
-            assert_eq!(chosen.first().map_or("", |rules| &rules.pattern), found, "{asked}");
+            let chosen = chosen(&rules, &of);
+            assert_eq!(chosen.as_ref().map_or("", |rules| &rules.pattern), found, "{asked}");
         }
     }
 }

@@ -5,9 +5,9 @@ use beanpole_protocol::admin::{
     ScheduleStatus, TubeStatus, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubePattern, rule_name};
-use beanpole_system::shell::with_connection;
 
 use super::body;
+use beanpole_admin::inheritance::SourcedRule;
 use beanpole_admin::table::{aligned, shown, span, word};
 use beanpole_admin::text::{escaped, is_safe};
 
@@ -47,17 +47,19 @@ pub(super) fn text(reply: &Reply) -> String {
 }
 
 /// The rules for a pattern or a tube as text.
-pub(super) fn rules(of: &TubePattern, reply: &Reply) -> String {
-    match (reply, of.name()) {
-        (Reply::Rules { rules }, None) if rules.is_empty() => format!("no rules are set for {of}"),
-        (Reply::Rules { rules }, Some(tube)) => match rules.first() {
-            None => format!("no rules apply to {tube}"),
-            Some(first) => {
-                let pattern = user_text(&first.pattern);
-                format!("effective rules for {tube}, from the pattern '{pattern}'\n{}", text(reply))
-            }
-        },
-        _ => text(reply),
+pub(super) fn rules(of: &TubePattern, rules: &[SourcedRule]) -> String {
+    let mut rules: Vec<_> = rules.iter().collect();
+    rules.sort_by_key(|rule| rule_name(rule.key));
+    let row = |rule: &&SourcedRule| {
+        let value = user_text(&rule.value) + if rule.is_implied { " (implied)" } else { "" };
+        [user_text(&rule.pattern), rule_name(rule.key).to_owned(), value]
+    };
+    let rows = table(["PATTERN", "RULE", "VALUE"], rules.iter().map(row));
+    match (of.name(), rules.is_empty()) {
+        (None, true) => format!("no rules are set for {of}"),
+        (None, false) => rows,
+        (Some(tube), true) => format!("no rules apply to {tube}"),
+        (Some(tube), false) => format!("effective rules for {tube}\n{rows}"),
     }
 }
 
@@ -68,17 +70,9 @@ pub(super) fn dropped(new: &TubePattern, rules: &PatternRules) -> String {
         "",
     );
     let is_parent = TubePattern::new(&rules.pattern).is_ok_and(|other| other.covers(new));
-    let (tubes, advice) = match is_parent {
-        true => (
-            new.to_string(),
-            with_connection(&format!("To copy them, run `beanpole tube set '{new}' --inherit`")),
-        ),
-        false => {
-            (format!("tubes that also match {new}"), "Set them again if you need them".to_owned())
-        }
-    };
+    let tubes = if is_parent { new.to_string() } else { format!("tubes that also match {new}") };
     format!(
-        "warning: these rules of {} no longer apply to {tubes}: {values}. {advice}",
+        "warning: these rules of {} no longer apply to {tubes}: {values}. Set them again if you need them",
         user_text(&rules.pattern)
     )
 }

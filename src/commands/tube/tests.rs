@@ -144,7 +144,7 @@ impl Fake {
 
 fn rules(pattern: &str) -> PatternRules {
     let values = [("expire".to_owned(), "1h".to_owned())].into();
-    PatternRules { pattern: pattern.to_owned(), values }
+    PatternRules { pattern: pattern.to_owned(), values, inherits: true }
 }
 
 impl Administrator for Fake {
@@ -302,7 +302,7 @@ fn rules_are_shown_with_the_pattern_in_force() {
     let member = Member::start();
     let table = "PATTERN  RULE    VALUE\nm*       expire  1h\n";
     let (_, shown) = member.command(&["show", "mx"]);
-    assert_eq!(shown, format!("effective rules for mx, from the pattern 'm*'\n{table}"));
+    assert_eq!(shown, format!("effective rules for mx\n{table}"));
     assert_eq!(member.command(&["show", "m*"]).1, table);
     assert_eq!(member.command(&["show", "x"]).1, "no rules apply to x\n");
     assert_eq!(member.command(&["show"]).1.lines().count(), 3);

@@ -10,7 +10,7 @@ use crate::support::{
 };
 
 /// In this order, each of them has a result. They are recorded under their first three words.
-const JSON_COMMANDS: [&str; 21] = [
+const JSON_COMMANDS: [&str; 22] = [
     "tube set mail max_failures=3 failed_to=failed retry_delays=10s expire=7d max_jobs=9 max_reserved=9",
     "tube show mail",
     "tube put mail text --delay 1h",
@@ -29,6 +29,7 @@ const JSON_COMMANDS: [&str; 21] = [
     "tube move other --to old --yes",
     "tube clear old --yes",
     "tube finished",
+    "tube release mail --yes",
     "cluster status",
     "cluster limits",
     "cluster memory",
@@ -87,6 +88,7 @@ fn released_json_keeps_its_keys_and_types() {
     let mut surface = Surface::new();
     describe_tube_commands(&mut surface);
     describe_created_cluster(&mut surface);
+    describe_hidden_rules(&mut surface);
     describe_move(&mut surface);
     describe_bench(&mut surface);
     compare("json", &surface);
@@ -163,6 +165,16 @@ fn describe_second_member(first: &Machine, token: &str, surface: &mut Surface) {
         let ended = first.run(&format!("{} --json", command.replace("ADDRESS", &address)));
         describe(command.trim_end_matches(MEMBER).trim_end(), &ended, surface);
     }
+}
+
+/// Only before level 7 does a pattern hide these rules.
+fn describe_hidden_rules(surface: &mut Surface) {
+    let host = Machine::new();
+    crate::released::place_last_release("pools", &host.data());
+    let _server = host.create("");
+    host.output(&format!("tube set mail* max_failures=1 dead_letter=failed {MEMBER}"));
+    let command = "tube set mail backoff=1s";
+    describe(command, &host.run(&format!("{command} {MEMBER} --json")), surface);
 }
 
 fn describe_move(surface: &mut Surface) {

@@ -32,13 +32,29 @@ pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>)
 fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
     // An entry in flight may move an already expired job to the head of its tube.
     let may_expire = || oldest.is_some() && queue.has_rule(|rules| rules.expire().is_some());
-    let is_leave = |op: &Op| matches!(op.action, Action::Leave | Action::End { .. });
-    let leaves = |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().any(is_leave));
+    let has_op = |is_wanted: fn(&Action) -> bool| {
+        let has = |ops: &[Op]| ops.iter().any(|op| is_wanted(&op.action));
+        batch.parts.iter().any(|part| matches!(part, Part::Ops { ops, .. } if has(ops)))
+    };
     let may_fail = || {
         queue.has_rule(|rules| rules.max_failures().is_some() || rules.backoff().is_some())
-            && batch.parts.iter().any(leaves)
+            && has_op(is_leave)
     };
-    may_expire() || may_fail() || batch.parts.iter().any(|part| may_fail_overdue(part, queue))
+    // A delivery counts even if the server ends the session.
+    let may_be_last = || {
+        queue.has_rule(|rules| rules.max_deliveries().is_some())
+            && has_op(|it| {
+                is_leave(it) || matches!(it, Action::Close | Action::Early(EarlyAction::Close))
+            })
+    };
+    may_expire()
+        || may_fail()
+        || may_be_last()
+        || batch.parts.iter().any(|part| may_fail_overdue(part, queue))
+}
+
+fn is_leave(action: &Action) -> bool {
+    matches!(action, Action::Leave | Action::End { .. })
 }
 
 /// True if an op is of a session with an overdue job, which fails at a reserve or a disconnect.
@@ -84,6 +100,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Early(EarlyAction::Open { .. } | EarlyAction::OpenInEpoch { .. })
         | Action::Rescope { .. }
         | Action::CancelledOpen
+        | Action::Disconnect
         | Action::Detach => false,
     }
 }
@@ -171,6 +188,19 @@ mod tests {
         assert!(may_defer_sync(&batch(69, vec![reserve()]), &queue, None));
         queue.apply(&batch(70, Vec::new()), &mut Nobody);
         assert!(!may_defer_sync(&batch(71, vec![reserve()]), &queue, None));
+    }
+
+    #[test]
+    fn every_end_of_a_session_lasts_if_deliveries_are_limited() {
+        let (mut queue, pattern) = (queue(vec![put(0)]), TubePattern::new("*").unwrap());
+        let rules = [TubeRule::MaxDeliveries(1)].into_iter().collect();
+        let parts = vec![Part::Rules { pattern, rules, minute: 0 }];
+        queue.apply(&Batch { now: queue.now(), parts }, &mut Nobody);
+        let defers = |action| may_defer_sync(&batch(11, vec![action]), &queue, None);
+        assert_eq!(
+            [Action::StopWaiting, Action::Close, Action::Leave].map(defers),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Makes the tube rules follow the declaration.
 //!
-//! Patterns change one at a time, in an order that gives each tube either its old or its new rules. Otherwise the
-//! `coalesce` or `expire` of a wildcard could reach a tube before the exception that is declared for it.
+//! Patterns change one at a time, the most specific one first. Otherwise the rules of a wildcard, such as `coalesce` or
+//! `expire`, could reach a tube before the exception that is declared for it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::declaration::Declaration;
 use crate::member::Member;
 use crate::report::{Survey, members};
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange};
-use beanpole_protocol::{TubePattern, canonical_rule};
+use beanpole_protocol::{INHERITANCE_LEVEL, TubePattern, canonical_rule, is_off};
 
 type Values = BTreeMap<String, String>;
 
@@ -23,9 +23,10 @@ impl Declaration {
         in_order(&self.tubes).into_iter().map(change).collect()
     }
 
-    /// Whether the leader would undo this change.
-    pub fn contradicts(&self, change: &RulesChange) -> bool {
+    /// Whether the leader would undo this change. `inherits` says whether the level allows `off`.
+    pub fn contradicts(&self, change: &RulesChange, inherits: bool) -> bool {
         let Some(declared) = self.tubes.get(&change.pattern) else { return false };
+        let declared = to_store(declared, inherits);
         let mut rules =
             change.values.iter().filter_map(|(key, value)| canonical_rule(key, value).ok());
         rules.any(|(key, value)| declared.get(key).map_or("", String::as_str) != value)
@@ -49,10 +50,13 @@ pub(crate) async fn follow(
     }
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
     let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
+    // Read after the rules: if the rise came in between, its exemptions would otherwise be removed.
+    let inherits = leader.local_status().level.is_some_and(|level| level >= INHERITANCE_LEVEL);
     let (mut pending, mut outcome) = (declaration.invalid_patterns.clone(), Ok(()));
     for (pattern, declared) in in_order(&declaration.tubes) {
         let old = present.get(pattern.as_str()).cloned().unwrap_or_default();
-        if old == *declared {
+        let declared = to_store(declared, inherits);
+        if old == declared {
             continue;
         }
         let is_needed = |other: &&TubePattern| match other.precedence() < pattern.precedence() {
@@ -63,7 +67,7 @@ pub(crate) async fn follow(
             Some(other) => Reply::refused(format!("they wait for those of {other}")),
             None => {
                 let removed = old.into_keys().map(|key| (key, String::new()));
-                let values = removed.chain(declared.clone()).collect();
+                let values = removed.chain(declared).collect();
                 let change = RulesChange { pattern: pattern.to_string(), values };
                 leader.execute(Request::ChangeRules(change)).await
             }
@@ -79,6 +83,17 @@ pub(crate) async fn follow(
         }
     }
     outcome
+}
+
+/// The rules to store for a table. Before there is inheritance, a pattern hides whatever it does not set, and the rise
+/// of the level turns that into `off`. So the pattern only has to exist.
+fn to_store(declared: &Values, inherits: bool) -> Values {
+    let mut values = declared.clone();
+    values.retain(|key, value| inherits || !is_off(key, value));
+    if values.is_empty() && !declared.is_empty() {
+        values.insert("coalesce".to_owned(), false.to_string());
+    }
+    values
 }
 
 /// The most specific pattern first, and then the removals in the opposite order.

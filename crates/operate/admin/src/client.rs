@@ -153,8 +153,9 @@ impl<T: Transport> Client<T> {
     /// Whether a put into this tube may return an earlier job. False if the rules cannot be read.
     pub async fn coalesces(&self, tube: &str) -> bool {
         let rules = self.rules().await.unwrap_or_default();
-        let winner = rules.iter().find(|it| it.matches(tube));
-        winner.and_then(|it| it.values.get("coalesce")).is_some_and(|value| value == "true")
+        crate::inheritance::in_force(&rules, tube)
+            .get("coalesce")
+            .is_some_and(|value| value == "true")
     }
 
     requests! {

@@ -1,23 +1,79 @@
-//! Only one pattern applies to a tube, so a new pattern hides the rules of others. This finds and copies them.
+//! The rules that tubes get from several patterns, and those that a new pattern hides.
 //!
 //! Lists of rules are in order of precedence, as the server returns them.
 
-use beanpole_protocol::TubePattern;
+use std::collections::BTreeMap;
+
 use beanpole_protocol::admin::{PatternRules, RulesChange};
+use beanpole_protocol::{
+    OFF, TubePattern, TubeRule, TubeRules, effective_rules, exemptions, is_off,
+};
+use serde::Serialize;
 
 /// Rules of which a pattern can have only one.
 const DELAY_KEYS: [&str; 2] = ["backoff", "retry_delays"];
+
+/// A rule of a tube, which may be `off`, and where it comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SourcedRule {
+    /// Its key in JSON.
+    pub key: &'static str,
+    /// Its value, as people type it.
+    pub value: String,
+    /// The pattern that sets or implies it.
+    pub pattern: String,
+    /// Whether only another rule implies it.
+    pub is_implied: bool,
+}
+
+/// The rules of a tube, or those that a pattern has and inherits.
+pub fn effective(all: &[PatternRules], tubes: &str) -> Vec<SourcedRule> {
+    let matching: Vec<_> = all.iter().filter(|it| it.matches(tubes)).filter_map(parsed).collect();
+    let rules = effective_rules(matching.iter().map(|it| (&it.0, &it.1)), inherits(all));
+    let sourced = rules.into_iter().map(|it| SourcedRule {
+        key: it.rule.key(),
+        value: it.rule.value(),
+        pattern: it.pattern.to_string(),
+        is_implied: it.is_implied,
+    });
+    sourced.collect()
+}
+
+/// The values of those [`effective`] rules that are not `off`.
+pub fn in_force(all: &[PatternRules], tubes: &str) -> BTreeMap<String, String> {
+    let rules = effective(all, tubes).into_iter().filter(|it| !is_off(it.key, &it.value));
+    rules.map(|it| (it.key.to_owned(), it.value)).collect()
+}
+
+/// Whether the cluster's level lets tubes inherit rules.
+pub fn inherits(all: &[PatternRules]) -> bool {
+    all.iter().any(|rules| rules.inherits)
+}
+
+/// The patterns whose tubes would get further rules through inheritance, each with the rules that prevent that.
+pub fn lacking_exemptions(all: &[PatternRules]) -> Vec<(TubePattern, Vec<TubeRule>)> {
+    let all: Vec<_> = all.iter().filter_map(parsed).collect();
+    let lacking = exemptions(&all.iter().map(|it| (&it.0, &it.1)).collect::<Vec<_>>());
+    all.into_iter().map(|it| it.0).zip(lacking).filter(|it| !it.1.is_empty()).collect()
+}
 
 /// The rules that all tubes of `pattern` would fall back to if it had none.
 pub fn parent<'a>(all: &'a [PatternRules], pattern: &TubePattern) -> Option<&'a PatternRules> {
     outranked(all, pattern).find(|(other, _)| other.covers(pattern)).map(|(_, rules)| rules)
 }
 
-/// Adds the rules of `from` that neither the change nor its pattern has.
-pub fn inherit(change: &mut RulesChange, from: &PatternRules, all: &[PatternRules]) {
-    let own = all.iter().find(|rules| rules.pattern == change.pattern);
+/// Adds the rules of `from` that neither the change nor its pattern has, and keeps out those that the change removes.
+pub fn copy(change: &mut RulesChange, from: &PatternRules, all: &[PatternRules]) {
+    let own = all.iter().filter(|rules| rules.pattern == change.pattern).flat_map(|it| &it.values);
+    let own: Vec<_> = own.filter(|(key, value)| !is_off(key, value)).map(|it| it.0).collect();
     let mut missing = missing(change, from).values;
-    missing.retain(|key, _| own.is_none_or(|own| !own.values.keys().any(|it| is_same(it, key))));
+    missing.retain(|key, _| !own.iter().any(|it| is_same(it, key)));
+    for (key, value) in change.values.iter_mut().filter(|(_, value)| value.is_empty()) {
+        // `burst` comes only with `rate`, which is copied.
+        if key != "burst" && from.values.get(key).is_some_and(|it| is_inherited(from, key, it)) {
+            OFF.clone_into(value);
+        }
+    }
     change.values.extend(missing);
 }
 
@@ -30,13 +86,25 @@ pub fn dropped(change: &RulesChange, all: &[PatternRules]) -> Vec<PatternRules> 
     };
     let mut dropped = Vec::new();
     for (other, rules) in outranked(all, &pattern).filter(|(other, _)| other.overlaps(&pattern)) {
-        dropped.push(missing(change, rules));
+        let mut hidden = missing(change, rules);
+        hidden.values.retain(|key, value| !is_inherited(rules, key, value));
+        dropped.push(hidden);
         if other.covers(&pattern) {
             break;
         }
     }
     dropped.retain(|rules| !rules.values.is_empty());
     dropped
+}
+
+/// Leaves out rules that only a later release knows.
+fn parsed(rules: &PatternRules) -> Option<(TubePattern, TubeRules)> {
+    let known = rules.values.iter().filter_map(|(key, value)| TubeRule::read(key, value).ok());
+    Some((TubePattern::new(&rules.pattern).ok()?, known.collect()))
+}
+
+fn is_inherited(from: &PatternRules, key: &str, value: &str) -> bool {
+    from.inherits && TubeRule::read(key, value).is_ok_and(|rule| rule.is_inheritable())
 }
 
 fn outranked<'a>(
@@ -58,7 +126,7 @@ fn missing(change: &RulesChange, other: &PatternRules) -> PatternRules {
         let replaces = |(mentioned, new): (&String, &String)| {
             mentioned == key || !new.is_empty() && is_same(mentioned, key)
         };
-        !is_itself && !change.values.iter().any(replaces)
+        !is_itself && !is_off(key, value) && !change.values.iter().any(replaces)
     });
     // `share` belongs to a pool's own name, and is refused for its other tubes.
     let pool = change.values.get("pool").or(missing.values.get("pool")).filter(|it| !it.is_empty());
@@ -85,11 +153,12 @@ mod tests {
         PatternRules {
             pattern,
             values: values.map(|(key, value)| (key.into(), value.into())).collect(),
+            inherits: false,
         }
     }
 
     fn change(line: &str) -> RulesChange {
-        let PatternRules { pattern, values } = rules(line);
+        let PatternRules { pattern, values, .. } = rules(line);
         RulesChange { pattern, values }
     }
 
@@ -122,7 +191,23 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_inherits_share_but_its_tubes_do_not() {
+    fn with_inheritance_only_rules_that_drop_jobs_are_hidden_and_a_copy_has_the_same_effect() {
+        let inheriting = |line| PatternRules { inherits: true, ..rules(line) };
+        let all = ["old weight=2 max_jobs=off", "* expire=1h max_jobs=5 rate=off"].map(inheriting);
+        assert_eq!(dropped(&change("a weight=2"), &all), [inheriting("* expire=1h")]);
+        for (typed, expected) in [
+            ("a weight=2", "a weight=2 expire=1h max_jobs=5"),
+            ("a weight=2 expire= max_jobs=", "a weight=2 expire= max_jobs=off"),
+            ("old", "old expire=1h max_jobs=5"),
+        ] {
+            let mut typed = change(typed);
+            copy(&mut typed, &all[1], &all);
+            assert_eq!(typed, change(expected));
+        }
+    }
+
+    #[test]
+    fn share_is_copied_to_a_pool_but_not_to_its_tubes() {
         for (from, typed, expected) in [
             ("* share=workers", "a rate=1/s", "a rate=1/s share=workers"),
             ("* share=workers", "a.* pool=a", "a.* pool=a"),
@@ -130,13 +215,13 @@ mod tests {
             ("a* pool=a share=workers", "a.1 weight=2", "a.1 weight=2 pool=a"),
         ] {
             let mut typed = change(typed);
-            inherit(&mut typed, &rules(from), &[]);
+            copy(&mut typed, &rules(from), &[]);
             assert_eq!(typed, change(expected));
         }
     }
 
     #[test]
-    fn inheriting_keeps_what_the_pattern_and_the_change_say() {
+    fn a_copy_keeps_what_the_pattern_and_the_change_say() {
         for (typed, expected) in [
             ("a backoff=2s failed_to=", "a backoff=2s failed_to= max_failures=3"),
             ("old", "old failed_to=dead retry_delays=1s"),
@@ -144,7 +229,7 @@ mod tests {
         ] {
             let (mut typed, all) = (change(typed), all());
             let pattern = TubePattern::new(&typed.pattern).expect("a pattern");
-            inherit(&mut typed, parent(&all, &pattern).expect("`*` covers it"), &all);
+            copy(&mut typed, parent(&all, &pattern).expect("`*` covers it"), &all);
             assert_eq!(typed, change(expected));
         }
     }

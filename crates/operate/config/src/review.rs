@@ -5,8 +5,8 @@ use std::path::Path;
 use super::declaration::{FILE_BYTES_MAX, open_secret_files, secret_files};
 use beanpole_admin::{inheritance, rule_warnings};
 use beanpole_declared::Declaration;
-use beanpole_protocol::admin::PatternRules;
-use beanpole_protocol::rule_name;
+use beanpole_protocol::admin::{PatternRules, RulesChange};
+use beanpole_protocol::{INHERITANCE_LEVEL, rule_name};
 use beanpole_server::refusals_of_rules;
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
@@ -24,8 +24,8 @@ pub struct Review {
     pub warnings: Vec<String>,
 }
 
-/// Reviews the `declaration` that was read from `path`.
-pub fn review_declaration(path: &Path, declaration: &Declaration) -> Review {
+/// Reviews the `declaration` that was read from `path`, for a member whose data directory has this `format`, if any.
+pub fn review_declaration(path: &Path, declaration: &Declaration, format: Option<u32>) -> Review {
     let Review { mut mistakes, mut warnings } = Review::default();
     for file in secret_files(path).iter().filter(|it| is_placeholder(it)) {
         mistakes.push(format!(
@@ -45,19 +45,37 @@ pub fn review_declaration(path: &Path, declaration: &Declaration) -> Review {
     let table = |pattern: &str, text: &str| format!("[tubes.{pattern:?}]: {text}");
     let changes = declaration.rule_changes();
     mistakes.extend(refusals_of_rules(&changes).iter().map(|(pattern, why)| table(pattern, why)));
-    for change in &changes {
-        warnings.extend(rule_warnings(&change.values).iter().map(|it| table(&change.pattern, it)));
-        let others =
-            changes.iter().filter(|it| it.pattern != change.pattern && !it.values.is_empty());
-        let others: Vec<_> = others
-            .map(|it| PatternRules { pattern: it.pattern.clone(), values: it.values.clone() })
-            .collect();
-        for PatternRules { pattern, values } in inheritance::dropped(change, &others) {
-            let keys = values.keys().map(|it| rule_name(it)).collect::<Vec<_>>().join(", ");
+    let stored = |it: &RulesChange| PatternRules {
+        pattern: it.pattern.clone(),
+        values: it.values.clone(),
+        inherits: true,
+    };
+    let changes: Vec<_> = changes.iter().filter(|it| !it.values.is_empty()).collect();
+    let all: Vec<_> = changes.iter().copied().map(stored).collect();
+    for (change, own) in changes.iter().zip(&all) {
+        warnings.extend(rule_warnings(own, &all).iter().map(|it| table(&own.pattern, it)));
+        let others: Vec<_> = all.iter().filter(|it| *it != own).cloned().collect();
+        for PatternRules { pattern, values, .. } in inheritance::dropped(change, &others) {
+            let keys = values.into_keys().collect::<Vec<_>>().join(", ");
             warnings.push(table(
-                &change.pattern,
-                &format!("it hides these rules of {pattern}: {keys}. Repeat those that you need"),
+                &own.pattern,
+                &format!(
+                    "it hides these rules of {pattern}: {keys}. Repeat them, or set them to \"off\""
+                ),
             ));
+        }
+    }
+    // A directory's format rises with the level.
+    if format.is_some_and(|format| format < INHERITANCE_LEVEL) {
+        for (pattern, rules) in inheritance::lacking_exemptions(&all) {
+            let lines =
+                rules.iter().map(|it| format!("{} = {:?}", rule_name(it.key()), it.value()));
+            let text = format!(
+                "from level {INHERITANCE_LEVEL}, it inherits rules from broader patterns. To keep its tubes as they \
+                 are, add {}",
+                lines.collect::<Vec<_>>().join(", ")
+            );
+            warnings.push(table(pattern.as_str(), &text));
         }
     }
     Review { mistakes, warnings }

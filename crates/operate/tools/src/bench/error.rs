@@ -47,7 +47,7 @@ pub enum BenchError {
     /// The tube merges puts.
     #[error(
         "the tube {0} has the rule coalesce, so merged jobs look lost. Choose another tube with --tube, or exempt this one \
-         with \"beanpole tube set '{0}' coalesce=false --inherit\" on a member"
+         with \"beanpole tube set '{0}' coalesce=false\" on a member"
     )]
     Coalesces(TubeName),
     /// A worker has received the job with this id, which the bench has not put.

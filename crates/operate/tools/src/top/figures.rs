@@ -5,11 +5,11 @@ use std::io;
 use std::time::Duration;
 
 use beanpole_admin::plain::{ClientPorts, Connection, Fields, tube_names};
-use beanpole_admin::{AtMember, Client, RequestError};
+use beanpole_admin::{AtMember, Client, RequestError, inheritance};
 use beanpole_protocol::admin::{
     PAGE_MAX, PatternRules, PoolView, TubeSort, TubeStatus, TubesRequest,
 };
-use beanpole_protocol::{Command, Reply, TubePattern};
+use beanpole_protocol::{Command, OFF, Reply};
 
 /// How long a connection or a reply may take.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -48,8 +48,8 @@ pub(super) struct Details {
     /// How long the next ready job has waited, seconds.
     waits: BTreeMap<String, u64>,
     dead_letter: BTreeSet<String>,
-    /// The `pool` rule of each pattern, in order of precedence. Empty if there are no pools.
-    pools: Vec<(TubePattern, Option<String>)>,
+    /// Empty if there are no pools.
+    rules: Vec<PatternRules>,
     statuses: BTreeMap<String, TubeStatus>,
 }
 
@@ -64,14 +64,15 @@ pub(super) struct Asker {
 impl Details {
     /// Leaves out what the member does not report, or this user may not see.
     pub(super) async fn of(member: &Client<AtMember>) -> Self {
-        let rules = member.rules().await.unwrap_or_default();
-        let mut dead_letter: BTreeSet<_> =
-            rules.iter().filter_map(|it| it.values.get("failed_to").cloned()).collect();
+        let mut rules = member.rules().await.unwrap_or_default();
+        let mut dead_letter: BTreeSet<_> = rules
+            .iter()
+            .filter_map(|it| it.values.get("failed_to"))
+            .filter(|it| *it != OFF)
+            .cloned()
+            .collect();
         let has_pools = rules.iter().any(|it| it.values.contains_key("pool"));
-        let pool = |mut it: PatternRules| {
-            Some((TubePattern::new(&it.pattern).ok()?, it.values.remove("pool")))
-        };
-        let pools = rules.into_iter().filter(|_| has_pools).filter_map(pool).collect();
+        rules.retain(|_| has_pools);
         let mut statuses = BTreeMap::new();
         // The sums of a pool come last, and replace its own tube.
         for pools in
@@ -84,7 +85,7 @@ impl Details {
                 .extend(tubes.iter().filter(|it| it.is_dead_letter).map(|it| it.name.clone()));
             statuses.extend(tubes.into_iter().map(|tube| (tube.name.clone(), tube)));
         }
-        Self { waits: member.waits().await.unwrap_or_default(), dead_letter, pools, statuses }
+        Self { waits: member.waits().await.unwrap_or_default(), dead_letter, rules, statuses }
     }
 
     fn has(&self, tube: &str) -> bool {
@@ -94,9 +95,8 @@ impl Details {
     }
 
     /// `None` for a pool's own tube.
-    fn pool_of(&self, tube: &str) -> Option<&String> {
-        let (_, pool) = self.pools.iter().find(|(pattern, _)| pattern.matches(tube))?;
-        pool.as_ref().filter(|pool| *pool != tube)
+    fn pool_of(&self, tube: &str) -> Option<String> {
+        inheritance::in_force(&self.rules, tube).remove("pool").filter(|pool| pool != tube)
     }
 }
 
@@ -144,13 +144,13 @@ impl Figures {
         };
         let tubes: BTreeMap<_, _> = tubes.iter().map(tube).collect();
         // A caller may see a tube but not all of its pool.
-        let is_whole = |pool: &&String| {
-            tubes.contains_key(*pool)
-                && details.statuses.get(*pool).is_none_or(|it| it.pool_tubes.is_some())
+        let is_whole = |pool: &String| {
+            tubes.contains_key(pool)
+                && details.statuses.get(pool).is_none_or(|it| it.pool_tubes.is_some())
         };
         let pool = |name: &String| {
             let pool = details.pool_of(name).filter(is_whole)?;
-            Some((name.clone(), pool.clone()))
+            Some((name.clone(), pool))
         };
         Self {
             at,

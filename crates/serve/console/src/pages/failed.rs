@@ -22,8 +22,12 @@ use beanpole_protocol::admin::{
 const SORTED_JOBS_MAX: u64 = 200_000;
 
 /// The reasons for which rules fail a job.
-const RULE_REASONS: [FailureReason; 3] =
-    [FailureReason::TtrExpired, FailureReason::WorkerDisconnected, FailureReason::JobExpired];
+const RULE_REASONS: [FailureReason; 4] = [
+    FailureReason::TtrExpired,
+    FailureReason::WorkerDisconnected,
+    FailureReason::JobExpired,
+    FailureReason::TooManyDeliveries,
+];
 
 #[derive(Template)]
 #[template(path = "failed.html")]

@@ -11,13 +11,14 @@ use crate::fields::Fields;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
 use crate::words;
-use beanpole_admin::inheritance;
+use beanpole_admin::inheritance::{self, SourcedRule};
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
-use beanpole_protocol::{TubeRule, canonical_rule, rule_name};
+use beanpole_protocol::{OFF, TubeRule, canonical_rule, rule_name};
 
 /// Key, label and example of each rule.
 const RULES: [(&str, &str, &str); TubeRule::KEYS.len()] = [
     ("max_failures", "Max failures per job", "3"),
+    ("max_deliveries", "Max deliveries per job", "10"),
     ("failed_to", "Dead-letter tube", "failed.mail"),
     ("backoff", "Backoff after any failure", "10s,1m,10m"),
     ("retry_delays", "Backoff only after a timeout", "10s,1m,10m"),
@@ -30,7 +31,7 @@ const RULES: [(&str, &str, &str); TubeRule::KEYS.len()] = [
     ("burst", "Deliveries at once, with a rate", "10"),
     ("pool", "Pool", "orders"),
     ("weight", "Weight in the pool", "5"),
-    ("share", "What this pool shares", "workers"),
+    ("share", "What this pool shares", "deliveries"),
     ("coalesce", "Coalesce puts", "true"),
     ("schedule", "Schedule (cron)", "30 3 * * 1"),
     ("schedule_zone", "Schedule time zone (default UTC)", "Europe/Berlin"),
@@ -47,6 +48,8 @@ pub(super) struct Rule {
     pub(super) label: &'static str,
     pub(super) example: &'static str,
     pub(super) value: String,
+    /// Where the value comes from, unless the tube's own name sets it.
+    pub(super) source: Option<String>,
 }
 
 /// Asks before other tubes are affected.
@@ -67,11 +70,17 @@ impl Rule {
     }
 }
 
-/// All rules that a tube can have, with the values in force.
-pub(super) fn rules_of(mut values: Values) -> Vec<Rule> {
+/// All rules that a tube can have, with its values.
+pub(super) fn rules_of(tube: &str, all: &[PatternRules]) -> Vec<Rule> {
+    let effective = inheritance::effective(all, tube);
+    let source = |it: &SourcedRule| match it.is_implied {
+        true => Some("implied".to_owned()),
+        false => (it.pattern != tube).then(|| format!("from {}", it.pattern)),
+    };
     let rule = |(key, label, example)| {
-        let value = values.remove(key).unwrap_or_default();
-        Rule { key, label, example, value }
+        let found = effective.iter().find(|it| it.key == key);
+        let value = found.map(|it| it.value.clone()).unwrap_or_default();
+        Rule { key, label, example, value, source: found.and_then(source) }
     };
     RULES.map(rule).into()
 }
@@ -83,8 +92,12 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let mut change = RulesChange { pattern, values: edits(fields)? };
     // A script has seen no page, so its request says everything.
     let is_from_page = fields.original().is_some();
-    if is_from_page && (change.pattern != tube || !change.values.is_empty()) {
-        inherit(&mut change, &tube, &member.rules().await?)?;
+    if is_from_page && !change.values.is_empty() {
+        let all = member.rules().await?;
+        match inheritance::inherits(&all) {
+            true => keep_unedited(&mut change, &all),
+            false => copy_shown(&mut change, &tube, &all)?,
+        }
     }
     if change.values.is_empty() {
         return match change.pattern == tube {
@@ -125,13 +138,33 @@ fn edits(fields: &Fields) -> Result<Values, Failure> {
     Ok(values)
 }
 
-/// Only one pattern applies to a tube, so a new pattern starts with a copy of the rules that the page showed.
-fn inherit(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Result<(), Failure> {
+/// Completes the edits, so that an emptied field exempts the tubes from an inherited rule, and no other rule is lost.
+fn keep_unedited(change: &mut RulesChange, all: &[PatternRules]) {
+    let mut inherited = inheritance::effective(all, &change.pattern);
+    inherited.retain(|it| it.is_implied || it.pattern != change.pattern);
+    let values = &mut change.values;
+    let edits_rate = values.contains_key("rate") || values.contains_key("burst");
+    let removes_rate = values.get("rate").is_some_and(|it| it.is_empty() || it == OFF);
+    for SourcedRule { key, value, .. } in inherited {
+        let is_inheritable = TubeRule::read(key, &value).is_ok_and(|it| it.is_inheritable());
+        // These come from one pattern only, which is now the edited one.
+        let is_lost =
+            !is_inheritable || edits_rate && !removes_rate && ["rate", "burst"].contains(&key);
+        match values.get_mut(key) {
+            Some(edited) if edited.is_empty() && value != OFF => OFF.clone_into(edited),
+            None if is_lost => drop(values.insert(key.to_owned(), value)),
+            _ => {}
+        }
+    }
+}
+
+/// Before level 7, only one pattern applies to a tube, so a new one starts with a copy of the rules that the page showed.
+fn copy_shown(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Result<(), Failure> {
     let exists = all.iter().any(|rules| rules.pattern == change.pattern);
     let Some(inherited) = all.iter().find(|rules| !exists && rules.matches(tube)) else {
         return Ok(());
     };
-    inheritance::inherit(change, inherited, all);
+    inheritance::copy(change, inherited, all);
     if change.values.values().all(String::is_empty) {
         let pattern = &inherited.pattern;
         return Err(Failure::Bad(format!(

@@ -44,8 +44,6 @@ struct Page {
     /// For a trash tube, where its jobs came from.
     origin: Option<String>,
     is_trash: bool,
-    /// The pattern whose rules are in force.
-    pattern: Option<String>,
     rules: Vec<Rule>,
     graphs: Graphs,
     /// The states with their numbers of jobs, and whether they are chosen.
@@ -78,8 +76,12 @@ impl Page {
         !self.is_trash && self.jobs.iter().any(|job| job.failure.is_some())
     }
 
+    fn has_rules(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.value.is_empty())
+    }
+
     fn inherits_rules(&self) -> bool {
-        self.pattern.as_ref().is_some_and(|pattern| *pattern != self.tube.name)
+        self.rules.iter().any(|rule| rule.source.is_some())
     }
 }
 
@@ -114,8 +116,6 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         }),
         member.rules()
     )?;
-    let rules = rules.into_iter().find(|rules| rules.matches(&name));
-    let (pattern, values) = rules.map(|rules| (rules.pattern, rules.values)).unzip();
     let at = |after: &str| {
         let sort = fields.text("sort");
         words::link("/tube", [("name", &*name), ("state", word), ("sort", sort), ("after", after)])
@@ -130,8 +130,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         frame: Frame::new(visit, name.as_str(), "/tubes"),
         origin: untrashed(&name),
         is_trash: is_trash(&name),
-        pattern,
-        rules: rules_of(values.unwrap_or_default()),
+        rules: rules_of(&name, &rules),
         count: own.jobs(&[state]),
         tubes,
         states: states.collect(),

@@ -243,10 +243,10 @@ impl Operator {
             Request::ChangeJobsBy { step, operator } => {
                 self.ask_for_change(Request::ChangeJobs(step), Some(operator)).await?
             }
-            Request::ChangeJobs(_)
-            | Request::Put(_)
-            | Request::Pause(_)
-            | Request::ChangeRules(_) => self.ask_for_change(request, None).await?,
+            Request::ChangeJobs(_) | Request::Put(_) | Request::Pause(_) => {
+                self.ask_for_change(request, None).await?
+            }
+            Request::ChangeRules(change) => self.ask_for_rules(change).await?,
             Request::Staging(request) => self.staging(request).await?,
             other => self.member.administer(other).await,
         })

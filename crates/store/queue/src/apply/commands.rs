@@ -184,6 +184,7 @@ impl Queue {
         job.delay = delay;
         tally(&mut job.tallies.releases);
         match delay {
+            _ if self.give_up_at_last_delivery(id, work) => {}
             0 => self.make_ready(id, work),
             _ => self.delay(id, delay, Duration::ZERO, work),
         }

@@ -108,7 +108,7 @@ impl Queue {
             work.outcomes.push((by, Reply::DeadlineSoon.into()));
         }
         self.note_lapse(id);
-        self.make_ready(id, work);
+        self.take_back(id, work);
         true
     }
 
@@ -192,6 +192,7 @@ impl Queue {
             self.times.push_deleted(id, job.clone(), Deleter::Trash(by.cloned()));
         }
         self.change_tube(id, to);
+        self.renew_deliveries(id);
         if matches!(job.state, JobState::Ready { .. }) {
             self.make_ready(id, work);
         }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use beanpole_protocol::{TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{INHERITANCE_LEVEL, TubePattern, TubeRules};
 
 use crate::ids::TubeId;
 use crate::level::Level;
@@ -26,13 +26,33 @@ const BACKLOG_JOBS: u64 = 1000;
 /// That cost before [`Level::BACKLOGS_COST_MORE`].
 const MOVES_PER_BACKLOG_BEFORE: u32 = 32;
 
+const _: () = assert!(Level::INHERITED_RULES.0 == INHERITANCE_LEVEL);
+
 impl Queue {
     /// Whether some tubes do not have the latest rules yet.
     pub fn is_rolling_out_rules(&self) -> bool {
         self.rollout.is_some()
     }
 
-    pub(super) fn begin_inheriting_rules(&mut self, _work: &mut Work) {}
+    /// Lets tubes inherit rules. Each keeps those that it has, and can only gain an implied `overrun`.
+    ///
+    /// That happens once, and changes no index, so all tubes get it in this entry.
+    pub(super) fn begin_inheriting_rules(&mut self, work: &mut Work) {
+        self.continue_rollout(u32::MAX, work);
+        self.rule_book.begin_inheriting();
+        if !self.has_rule(|rules| rules.max_reserved().is_some() || rules.schedule().is_some()) {
+            return;
+        }
+        let lacking =
+            self.tubes.iter().filter(|(_, it)| it.rules.is_some() && it.overrun().is_none());
+        for id in lacking.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let rules = self.current_rules(id);
+            if rules != self.tube(id).rules {
+                self.tube_mut(id).rules = rules;
+                self.places(id).watch_overdue();
+            }
+        }
+    }
 
     /// Changes the rules of a pattern.
     pub(super) fn set_rules(
@@ -104,7 +124,7 @@ impl Queue {
 
     /// Points a tube at the rules that currently apply to it.
     pub(crate) fn take_rules(&mut self, id: TubeId) {
-        let rules = self.rules_in_force(&self.tube(id).persisted.name).cloned();
+        let rules = self.current_rules(id);
         let tube = self.tube_mut(id);
         let limit = |rules: &Arc<TubeRules>| Some((*rules.rate()?, rules.burst().copied()));
         let new_limit = rules.as_ref().and_then(limit);
@@ -122,15 +142,8 @@ impl Queue {
         self.look_at_tube(id);
     }
 
-    fn rules_in_force(&self, tube: &TubeName) -> Option<&Arc<TubeRules>> {
-        let pending = self.rollout.as_ref().filter(|it| it.reached.as_ref() < Some(tube));
-        let Some(Rollout { pattern: changed, previous, .. }) = pending else {
-            return self.rule_book.winner(tube).map(|(_, persisted)| &persisted.rules);
-        };
-        let others = self.rule_book.iter().filter(|(pattern, _)| pattern != changed);
-        let others = others.map(|(pattern, persisted)| (pattern, &persisted.rules));
-        let before = others.chain(previous.as_ref().map(|rules| (changed, rules)));
-        let matching = before.filter(|(pattern, _)| pattern.matches(tube.as_str()));
-        matching.min_by_key(|(pattern, _)| pattern.precedence()).map(|(_, rules)| rules)
+    fn current_rules(&mut self, id: TubeId) -> Option<Arc<TubeRules>> {
+        let tube = self.tubes.get(&id).expect("a tube that is referred to exists");
+        self.rule_book.shared_rules(&tube.persisted.name, self.rollout.as_ref())
     }
 }

@@ -41,7 +41,7 @@ impl Queue {
             }
         }
         let jobs = tube.map_or(0, |tube| tube.jobs()) + batch.get(name).unwrap_or(&0);
-        match self.rule_book.winner(name).and_then(|(_, pattern)| pattern.rules.max_jobs()) {
+        match self.rule_book.rules_of(name).max_jobs() {
             Some(max) if jobs >= *max => Err(StagingRefusal::TubeFull),
             _ => Ok(()),
         }

@@ -1,11 +1,13 @@
 //! Enforces tube rules: failure limits, backoff, expiry, coalescing and schedules.
 //!
 //! A rule runs when a job changes state anyway, or from a timer, so tubes without rules cost
-//! nothing. Each tube has the rules of the matching pattern with the highest precedence.
+//! nothing. Each tube points at its own rules, so no command searches the patterns.
 //!
 //! A job *fails* when its TTR expires or its worker disconnects, and its `timeouts` counts the
 //! failures. A disconnect that a server causes is not a failure. Neither is a `release`, which
 //! workers use to postpone a job, nor a reservation that reached no worker (see `unreceived`).
+//!
+//! `max_deliveries` counts a job's `reserves` instead, however its reservations have ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,19 +54,23 @@ const COALESCING_LOOKS_MAX: usize = 32;
 impl Queue {
     /// The patterns that have rules, highest precedence first.
     pub fn rules(&self) -> impl Iterator<Item = (&TubePattern, &TubeRules)> {
-        self.rule_book.iter().map(|(pattern, persisted)| (pattern, &*persisted.rules))
+        self.rule_book.rules()
     }
 
-    /// The pattern whose rules are in force for a tube.
+    /// Whether a tube gets rules from all patterns that match it, and not only from the most specific one.
+    pub fn inherits_rules(&self) -> bool {
+        self.rule_book.inherits()
+    }
+
+    /// The most specific pattern that matches a tube.
     pub fn pattern_of(&self, tube: &TubeName) -> Option<&TubePattern> {
-        self.rule_book.winner(tube).map(|(pattern, _)| pattern)
+        self.rule_book.pattern_of(tube)
     }
 
     /// The time after which the tube's schedule looks for its next run: that of its last scheduled
     /// run, or else when it was set. In minutes since 1970.
     pub fn last_turn(&self, tube: &TubeName) -> Option<u64> {
-        let (pattern, persisted) = self.rule_book.winner(tube)?;
-        (pattern.as_str() == tube.as_str()).then_some(persisted.last_turn)
+        self.rule_book.of_name(tube).map(|persisted| persisted.last_turn)
     }
 
     /// The last time that the tube's schedule put a job, in minutes since 1970, if it is recorded.
@@ -77,7 +83,7 @@ impl Queue {
         self.rule_book.last_local_turns.get(tube).copied()
     }
 
-    /// True if `has` accepts the rules of any pattern, including those that a rollout is still
+    /// True if `has` accepts the own rules of any pattern, including those that a rollout is still
     /// replacing.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
         self.rules_in_use().any(has)
@@ -105,9 +111,36 @@ impl Queue {
         self.note_loss(id);
         let is_counted = self.tube(self.job(id).tube).rules.as_deref().is_some_and(counts_failures);
         if is_counted && !self.could_be_finished(id, deadline) {
-            return self.make_ready(id, work);
+            return self.take_back(id, work);
         }
         self.fail(id, FailureCause::TtrExpired, work);
+    }
+
+    /// Ends a reservation without a failure.
+    pub(super) fn take_back(&mut self, id: JobId, work: &mut Work) {
+        if !self.give_up_at_last_delivery(id, work) {
+            self.make_ready(id, work);
+        }
+    }
+
+    /// Gives up on a reserved job if `max_deliveries` allows it no further delivery. Returns true if it has.
+    pub(super) fn give_up_at_last_delivery(&mut self, id: JobId, work: &mut Work) -> bool {
+        let job = self.job(id);
+        let max = self.tube(job.tube).rules.as_ref().and_then(|rules| rules.max_deliveries());
+        let is_last = max.is_some_and(|max| job.tallies.reserves >= *max)
+            && !self.holder(job).is_some_and(|session| self.is_mover(session));
+        if is_last {
+            self.give_up(id, FailureCause::TooManyDeliveries, work);
+        }
+        is_last
+    }
+
+    /// Lets the deliveries of a hot job begin again, if its tube limits them.
+    pub(super) fn renew_deliveries(&mut self, id: JobId) {
+        let rules = self.tube(self.job(id).tube).rules.as_ref();
+        if rules.is_some_and(|rules| rules.max_deliveries().is_some()) {
+            self.job_mut(id).tallies.reserves = 0;
+        }
     }
 
     /// Remembers a reservation that is about to end while its worker may still run the job.
@@ -161,13 +194,13 @@ impl Queue {
         let is_counted =
             is_overdue || self.tube(job.tube).rules.as_deref().is_some_and(counts_disconnects);
         if ended_by == EndedBy::Server || !is_counted {
-            return self.make_ready(id, work);
+            return self.take_back(id, work);
         }
         self.totals.job_timeouts += u64::from(is_overdue);
         self.fail(id, FailureCause::WorkerDisconnected, work);
     }
 
-    /// Retries a failed job, or gives up on it at `max_failures`. Its `timeouts` must already
+    /// Retries a failed job, or gives up on it at `max_failures` or `max_deliveries`. Its `timeouts` must already
     /// include this failure.
     fn handle_failure(
         &mut self,
@@ -179,6 +212,9 @@ impl Queue {
         let failures = self.job(id).tallies.timeouts;
         if rules.max_failures().is_some_and(|max| failures >= *max) {
             return self.give_up(id, cause, work);
+        }
+        if self.give_up_at_last_delivery(id, work) {
+            return;
         }
         let failure = self.new_failure(id, cause);
         self.failure_events.push(FailureEvent { job: id, failure, fate: Fate::Requeued });
@@ -299,6 +335,7 @@ impl Queue {
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
         if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
             self.change_tube(id, to);
+            self.renew_deliveries(id);
             let fate = Fate::MovedTo(self.tube(to).persisted.name.clone());
             self.record_failure(id, earlier, failure, fate);
             self.make_ready(id, work);
@@ -311,9 +348,10 @@ impl Queue {
         self.serve_next(tube, work);
     }
 
-    /// Resets the failure count and the age of a kicked job, if its tube's rules use them.
+    /// Resets the failures, the deliveries and the age of a kicked job, if its tube's rules use them.
     pub(super) fn renew(&mut self, id: JobId) {
         let Some(rules) = self.tube(self.job(id).tube).rules.clone() else { return };
+        self.renew_deliveries(id);
         let clock = self.clock;
         let job = self.job_mut(id);
         if counts_failures(&rules) {
@@ -385,9 +423,8 @@ impl Queue {
         minute: u64,
         work: &mut Work,
     ) -> Result<(), MissedRun> {
-        let Some((pattern, persisted)) = self.rule_book.winner(name) else { return Ok(()) };
-        let is_new = pattern.as_str() == name.as_str() && persisted.last_turn < minute;
-        if !is_new || persisted.rules.schedule().is_none() {
+        let Some(persisted) = self.rule_book.of_name(name) else { return Ok(()) };
+        if persisted.last_turn >= minute || persisted.rules.schedule().is_none() {
             return Ok(());
         }
         let rules = Arc::clone(&persisted.rules);
@@ -418,5 +455,5 @@ fn counts_failures(rules: &TubeRules) -> bool {
 
 /// True if a worker's disconnect counts as a failure of its jobs.
 pub(super) fn counts_disconnects(rules: &TubeRules) -> bool {
-    rules.max_failures().is_some() || rules.backoff().is_some()
+    rules.max_failures().or(rules.max_deliveries()).is_some() || rules.backoff().is_some()
 }

@@ -57,13 +57,17 @@ impl FailedFilter {
 }
 
 impl Queue {
-    /// The oldest job whose workers keep disconnecting or timing out, in a tube without `max_failures`, and how often
+    /// The oldest job whose workers keep disconnecting or timing out, in a tube that does not limit that, and how often
     /// that has happened. A `release` does not count. No job is read from disk, and members may differ.
     pub fn poison_job(&self, now: LogicalTime) -> Option<(JobId, u32)> {
         let will_run_again = |id: JobId, tube: TubeId| {
             self.jobs.get(&id).is_some_and(|job| {
                 job.tube == tube && !matches!(job.state, JobState::Buried { .. })
-            }) && self.tube(tube).rules.as_ref().is_none_or(|it| it.max_failures().is_none())
+            }) && self
+                .tube(tube)
+                .rules
+                .as_ref()
+                .is_none_or(|it| it.max_failures().or(it.max_deliveries()).is_none())
         };
         let lasting = self.losses.ongoing(now).filter(|(_, it)| {
             it.count >= POISON_LOSSES_MIN && it.last.since(it.first) >= POISON_SPAN_MIN

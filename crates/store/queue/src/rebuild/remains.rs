@@ -55,6 +55,8 @@ pub struct Remains {
     /// The tubes of the new queue.
     tubes: BTreeMap<TubeName, (TubeId, PersistedTube)>,
     rule_book: RuleBook,
+    /// Whether a batch has changed the rules.
+    has_logged_rules: bool,
     credentials: CredentialBook,
     transfers: Transfers,
     /// The highest level that was found.
@@ -98,6 +100,7 @@ impl Default for Remains {
             has_default: false,
             tubes: BTreeMap::new(),
             rule_book: RuleBook::default(),
+            has_logged_rules: false,
             credentials: CredentialBook::default(),
             transfers: Transfers::default(),
             level: Level::FIRST,
@@ -149,7 +152,12 @@ impl Remains {
                 self.transfers
                     .insert(name.clone(), Transfer { number: 0, ..Transfer::clone(row) }.into());
             }
-            Record::Level(level) => self.level = self.level.max(*level),
+            Record::Level(level) => {
+                self.level = self.level.max(*level);
+                if *level >= Level::INHERITED_RULES {
+                    self.rule_book.resume_inheriting();
+                }
+            }
             Record::LastRun(tube, minute) => {
                 self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
             }
@@ -240,9 +248,10 @@ impl Remains {
                     self.credentials = self.credentials.overwritten(change);
                 }
                 Part::Rules { pattern, rules, minute } => {
-                    _ = self.rule_book.change(pattern, rules, *minute)
+                    self.has_logged_rules = true;
+                    self.rule_book.change(pattern, rules, *minute);
                 }
-                Part::Level { level } => self.level = self.level.max(*level),
+                Part::Level { level } => self.raise_level(*level),
                 Part::Limits { change } => self.header.limits = change.of(self.header.limits),
                 Part::Scheduled { .. } | Part::ScheduledInZone { .. } => {
                     self.doubts.missing_scheduled += 1
@@ -263,6 +272,15 @@ impl Remains {
             }
         }
         jobs
+    }
+
+    fn raise_level(&mut self, level: Level) {
+        self.level = self.level.max(level);
+        // A checkpoint may be from after the rise, but earlier entries have replaced its rules.
+        if level >= Level::INHERITED_RULES && (!self.rule_book.inherits() || self.has_logged_rules)
+        {
+            self.rule_book.begin_inheriting();
+        }
     }
 
     /// The idempotency keys of the new queue, after all batches.
@@ -411,9 +429,7 @@ impl Remains {
             self.repeats.add_key(KeyHash(key.key), persisted);
         }
         let record = Record::Job(id, job?);
-        let limit =
-            self.rule_book.winner(&name).and_then(|(_, persisted)| persisted.rules.max_jobs());
-        self.doubts.limited_puts += u64::from(limit.is_some());
+        self.doubts.limited_puts += u64::from(self.rule_book.rules_of(&name).max_jobs().is_some());
         Some(record)
     }
 

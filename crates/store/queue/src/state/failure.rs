@@ -27,11 +27,14 @@ pub enum FailureCause {
     WorkerDisconnected,
     /// It has waited for longer than `expire` allows.
     JobExpired,
+    /// It has come back from the last delivery that `max_deliveries` allows.
+    TooManyDeliveries,
 }
 
 impl FailureCause {
     /// All causes, in the order of their discriminants.
-    pub const ALL: [Self; 3] = [Self::TtrExpired, Self::WorkerDisconnected, Self::JobExpired];
+    pub const ALL: [Self; 4] =
+        [Self::TtrExpired, Self::WorkerDisconnected, Self::JobExpired, Self::TooManyDeliveries];
 
     /// The reason that operators see.
     pub fn reason(self) -> FailureReason {
@@ -39,6 +42,7 @@ impl FailureCause {
             Self::TtrExpired => FailureReason::TtrExpired,
             Self::WorkerDisconnected => FailureReason::WorkerDisconnected,
             Self::JobExpired => FailureReason::JobExpired,
+            Self::TooManyDeliveries => FailureReason::TooManyDeliveries,
         }
     }
 }

@@ -4,16 +4,21 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use beanpole_protocol::{TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{
+    TubeName, TubePattern, TubeRules, effective_rules, exemptions, rules_in_force,
+};
 use serde::{Deserialize, Serialize};
 
 /// The most patterns that can have rules: each new tube is compared with those that have a wildcard.
 pub const RULE_PATTERNS_MAX: usize = 256;
 
+/// The most combinations of patterns whose rules are kept for further tubes to share.
+const COMBINATIONS_MAX: usize = 1024;
+
 /// What a checkpoint keeps for a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistedPattern {
-    /// Tubes share them.
+    /// Its own rules, without those that it inherits.
     pub(crate) rules: Arc<TubeRules>,
     /// The last time at which the schedule has put a job, or from which on it looks, in minutes since 1970.
     pub(crate) last_turn: u64,
@@ -33,6 +38,11 @@ pub struct Rollout {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RuleBook {
     patterns: Vec<(TubePattern, PersistedPattern)>,
+    /// Whether the level is [`INHERITED_RULES`](crate::Level::INHERITED_RULES) or higher.
+    inherits: bool,
+    /// The rules of tubes, by the places of the patterns that match them, and by whether a rollout has yet to reach
+    /// them. A cache, on which no outcome depends.
+    combinations: BTreeMap<(Vec<usize>, bool), Option<Arc<TubeRules>>>,
     /// The tubes to which a job can return through `failed_to`. Derived from the patterns.
     pub(crate) cyclic: BTreeSet<TubeName>,
     /// The tubes that some `failed_to` names. Derived from the patterns.
@@ -59,10 +69,34 @@ impl RuleBook {
             (Err(_), Some(_)) if self.patterns.len() >= RULE_PATTERNS_MAX => return false,
             (Err(at), Some(persisted)) => self.patterns.insert(at, (pattern.clone(), persisted)),
         }
-        self.cyclic = self.find_cyclic();
-        self.dead_letter_tubes =
-            self.iter().filter_map(|(_, persisted)| persisted.rules.failed_to()).cloned().collect();
+        self.derive();
         true
+    }
+
+    /// Lets tubes inherit rules, and exempts each pattern from those that it has hidden.
+    pub(crate) fn begin_inheriting(&mut self) {
+        let added = exemptions(&self.rules().collect::<Vec<_>>());
+        for ((_, persisted), added) in self.patterns.iter_mut().zip(added) {
+            persisted.rules = Arc::new(persisted.rules.iter().cloned().chain(added).collect());
+        }
+        self.resume_inheriting();
+    }
+
+    /// Lets tubes inherit rules, from patterns that were stored when they did so already.
+    pub(crate) fn resume_inheriting(&mut self) {
+        self.inherits = true;
+        self.derive();
+    }
+
+    pub(crate) fn inherits(&self) -> bool {
+        self.inherits
+    }
+
+    fn derive(&mut self) {
+        self.combinations.clear();
+        self.dead_letter_tubes =
+            self.rules().filter_map(|(_, rules)| rules.failed_to()).cloned().collect();
+        self.cyclic = self.find_cyclic();
     }
 
     /// Records a scheduled run of the pattern that is the name `tube`. Unlike [`Self::set`], it derives nothing anew:
@@ -85,7 +119,7 @@ impl RuleBook {
     }
 
     fn find_cyclic(&self) -> BTreeSet<TubeName> {
-        let targets = self.iter().filter_map(|(_, persisted)| persisted.rules.failed_to());
+        let targets = self.dead_letter_tubes.iter();
         let mut unvisited: BTreeMap<_, _> =
             targets.filter_map(|tube| Some((tube, self.dead_letter_tube(tube)?))).collect();
         let mut cyclic = BTreeSet::new();
@@ -102,9 +136,10 @@ impl RuleBook {
 
     /// The other tube to which the rules can move jobs of `tube`.
     pub(crate) fn dead_letter_tube(&self, tube: &TubeName) -> Option<&TubeName> {
-        let rules = &self.winner(tube)?.1.rules;
-        let gives_up = rules.expire().is_some() || rules.max_failures().is_some();
-        rules.failed_to().filter(|to| gives_up && *to != tube)
+        let rules = self.rules_of(tube);
+        let limits = [rules.expire(), rules.max_failures(), rules.max_deliveries()];
+        let to = rules.failed_to().filter(|to| limits.iter().any(Option::is_some) && *to != tube);
+        self.dead_letter_tubes.get(to?)
     }
 
     /// Gives a pattern other rules, or forgets it if there are none. Returns false if there is no room for another
@@ -132,13 +167,64 @@ impl RuleBook {
         self.patterns.iter().find(|(known, _)| known == pattern).map(|(_, persisted)| persisted)
     }
 
-    /// The pattern whose rules are in force for a tube.
-    pub(crate) fn winner(&self, tube: &TubeName) -> Option<&(TubePattern, PersistedPattern)> {
-        if let Some(at) = self.place_of_name(tube) {
-            return Some(&self.patterns[at]);
+    /// What is known for the pattern that is the name of a tube.
+    pub(crate) fn of_name(&self, tube: &TubeName) -> Option<&PersistedPattern> {
+        self.place_of_name(tube).map(|at| &self.patterns[at].1)
+    }
+
+    /// The places of the patterns that match a tube, in order.
+    fn places(&self, tube: &TubeName) -> impl Iterator<Item = usize> {
+        let wildcards = self.names().len()..self.patterns.len();
+        let matching = wildcards.filter(|at| self.patterns[*at].0.matches(tube.as_str()));
+        self.place_of_name(tube).into_iter().chain(matching)
+    }
+
+    /// The most specific pattern that matches a tube.
+    pub(crate) fn pattern_of(&self, tube: &TubeName) -> Option<&TubePattern> {
+        self.places(tube).next().map(|at| &self.patterns[at].0)
+    }
+
+    /// The rules that a tube has once a rollout is complete.
+    pub(crate) fn rules_of(&self, tube: &TubeName) -> TubeRules {
+        self.combine(self.places(tube), None)
+    }
+
+    /// The rules that a tube has now, if any. Tubes that match the same patterns share them.
+    pub(crate) fn shared_rules(
+        &mut self,
+        tube: &TubeName,
+        rollout: Option<&Rollout>,
+    ) -> Option<Arc<TubeRules>> {
+        let pending = rollout
+            .filter(|it| it.reached.as_ref() < Some(tube) && it.pattern.matches(tube.as_str()));
+        let key = (self.places(tube).collect::<Vec<_>>(), pending.is_some());
+        if let Some(known) = self.combinations.get(&key) {
+            return known.clone();
         }
-        let wildcards = &self.patterns[self.names().len()..];
-        wildcards.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
+        let rules = self.combine(key.0.iter().copied(), pending);
+        let shared = (!rules.is_empty()).then(|| Arc::new(rules));
+        if self.combinations.len() == COMBINATIONS_MAX {
+            self.combinations.clear();
+        }
+        self.combinations.insert(key, shared.clone());
+        shared
+    }
+
+    /// The rules that the patterns at these places give a tube, before a `pending` change of one that matches it.
+    fn combine(&self, places: impl Iterator<Item = usize>, pending: Option<&Rollout>) -> TubeRules {
+        let mut matching: Vec<_> =
+            places.map(|at| (&self.patterns[at].0, &*self.patterns[at].1.rules)).collect();
+        if let Some(Rollout { pattern: changed, previous, .. }) = pending {
+            matching.retain(|(pattern, _)| *pattern != changed);
+            matching.extend(previous.as_deref().map(|rules| (changed, rules)));
+            matching.sort_by_cached_key(|(pattern, _)| pattern.precedence());
+        }
+        rules_in_force(&effective_rules(matching.into_iter(), self.inherits))
+    }
+
+    /// The patterns with their own rules.
+    pub(crate) fn rules(&self) -> impl Iterator<Item = (&TubePattern, &TubeRules)> {
+        self.iter().map(|(pattern, persisted)| (pattern, &*persisted.rules))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(TubePattern, PersistedPattern)> {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use beanpole_protocol::{Reply, TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{Reply, RuleKey, TubeName, TubePattern, TubeRule, TubeRules};
 use bytes::Bytes;
 
 use super::Player;
@@ -370,6 +370,43 @@ fn overrun_and_share() -> [(&'static str, Record); 3] {
     ]
 }
 
+fn exemptions_and_deliveries() -> [(&'static str, Record); 3] {
+    let record = |rules: TubeRules| {
+        let pattern = TubePattern::new("mail").unwrap();
+        Record::Rules(pattern, PersistedPattern { rules: rules.into(), last_turn: 29_000_000 })
+    };
+    let keys = RuleKey::ALL.iter().take_while(|key| **key <= RuleKey::MaxDeliveries);
+    let cause = FailureCause::TooManyDeliveries;
+    let group = FailureGroup { tube: TubeId(900), is_buried: true, cause, origin: None };
+    [
+        ("exemptions", record(keys.copied().map(TubeRule::Off).collect())),
+        ("limit of deliveries", record([TubeRule::MaxDeliveries(300)].into_iter().collect())),
+        ("count of jobs with too many deliveries", Record::Failed(group, 2)),
+    ]
+}
+
+fn time_shares() -> [(&'static str, Record); 2] {
+    let player = super::play(
+        "! level 7
+         ! rules mail pool=default
+         ! operator put mail 0 0 60 a = inserted 1
+         ! operator copy 1 mail = 1 of 1
+         ! operator copy 1,2 mail = 2 of 2
+         1 reserve = 1 RESERVED 1 a
+         +700
+         1 delete 1 = 1 DELETED
+         1 reserve = 1 RESERVED 2 a
+         +300
+         1 reserve = 1 RESERVED 3 a
+         1 delete 2 = 1 DELETED",
+    );
+    let find = |is_it: fn(&Record) -> bool| player.queue.records().find(is_it).expect("it has one");
+    [
+        ("clock of a pool", find(|it| matches!(it, Record::PoolClock(..)))),
+        ("account with a running job", find(|it| matches!(it, Record::Account(..)))),
+    ]
+}
+
 fn issued_credentials() -> Record {
     let issuers = vec!["bob".to_owned()];
     let (web, idle_seconds) = (Some("web".to_owned()), Some(60));
@@ -421,6 +458,8 @@ fn records_are_those_that_releases_wrote() {
     records.extend(overrun_and_share());
     records.push(("session epoch", Record::SessionEpoch(300)));
     records.push(("transfer", super::transfers::sample()));
+    records.extend(time_shares());
+    records.extend(exemptions_and_deliveries());
     golden::check(
         RECORDS,
         &records,

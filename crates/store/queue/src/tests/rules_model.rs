@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use beanpole_protocol::TubeRules;
+use beanpole_protocol::{TubeRule, TubeRules};
 
 use super::random::from_environment;
 use super::script::{Player, rules_of};
@@ -14,7 +14,7 @@ use crate::JobId;
 use beanpole_testing::random::Random;
 
 /// Runs with a new queue, and commands in each.
-const RUNS: u64 = 20;
+const RUNS: u64 = 30;
 const COMMANDS: u64 = 400;
 
 const TUBES: [&str; 3] = ["a", "b", "failed"];
@@ -33,6 +33,16 @@ pub(super) const RULES: [&str; 12] = [
     "max_jobs=0",
     "max_reserved=1",
     "max_reserved=2",
+];
+
+/// Drawn at level 7, besides those.
+const LATER_RULES: [&str; 6] = [
+    "max_deliveries=1",
+    "max_deliveries=2",
+    "max_deliveries=off",
+    "max_failures=off",
+    "backoff=off",
+    "failed_to=off",
 ];
 
 /// Milliseconds.
@@ -55,6 +65,7 @@ struct Job {
     ttr: u64,
     created: Time,
     failures: u32,
+    deliveries: u32,
     /// When it last became ready.
     ready_at: Time,
     state: State,
@@ -82,7 +93,15 @@ struct Model {
 
 impl Model {
     fn rules(&self, tube: &str) -> TubeRules {
-        self.rules.get(tube).or(self.rules.get("*")).cloned().unwrap_or_default()
+        let own = self.rules.get(tube).or(self.rules.get("*")).cloned().unwrap_or_default();
+        let is_delay = |rule: &TubeRule| ["backoff", "retry_delays"].contains(&rule.key());
+        let is_inherited = |rule: &&TubeRule| {
+            self.level >= 7
+                && rule.key() != "expire"
+                && !(is_delay(rule) && own.iter().any(is_delay))
+        };
+        let broad = self.rules.get("*").into_iter().flat_map(TubeRules::iter);
+        broad.filter(is_inherited).chain(own.iter()).cloned().collect()
     }
 
     fn say(&mut self, connection: u64, word: &str) {
@@ -117,6 +136,7 @@ impl Model {
         let now = self.now;
         let job = &mut self.jobs[at];
         job.state = State::Reserved { by, until: now + job.ttr * 1000 };
+        job.deliveries += 1;
         let word = format!("RESERVED {} body", job.id);
         self.say(by, &word);
     }
@@ -142,7 +162,8 @@ impl Model {
     fn is_on_cycle(&self, tube: &str) -> bool {
         let next = |tube: &String| {
             let rules = self.rules(tube);
-            let gives_up = rules.expire().is_some() || rules.max_failures().is_some();
+            let gives_up =
+                rules.expire().or(rules.max_failures()).or(rules.max_deliveries()).is_some();
             rules.failed_to().filter(|_| gives_up).map(ToString::to_string)
         };
         let path = std::iter::successors(Some(tube.to_owned()), next);
@@ -155,7 +176,9 @@ impl Model {
         let to = self.rules(&tube).failed_to().map(ToString::to_string);
         match to.filter(|to| *to != tube && !self.is_full(to) && !self.is_on_cycle(&tube)) {
             Some(to) => {
+                let begins_again = self.rules(&to).max_deliveries().is_some();
                 let job = &mut self.jobs[at];
+                job.deliveries *= u32::from(!begins_again);
                 (job.tube, job.created, job.failures) = (to, self.now, 0);
                 (job.state, job.ready_at) = (State::Ready, self.now);
             }
@@ -166,18 +189,36 @@ impl Model {
         }
     }
 
+    /// Gives up on a job that has come back from its last delivery. Returns false if it has more.
+    fn end_delivery(&mut self, at: usize) -> bool {
+        let job = &self.jobs[at];
+        let is_last =
+            self.rules(&job.tube).max_deliveries().is_some_and(|max| job.deliveries >= *max);
+        if is_last {
+            self.give_up(at);
+        }
+        is_last
+    }
+
     fn fail(&mut self, at: usize, has_timed_out: bool) {
         let rules = self.rules(&self.jobs[at].tube);
         let now = self.now;
         let job = &mut self.jobs[at];
         (job.state, job.ready_at) = (State::Ready, self.now);
-        if !has_timed_out && rules.max_failures().is_none() && rules.backoff().is_none() {
+        if !has_timed_out
+            && rules.max_failures().or(rules.max_deliveries()).is_none()
+            && rules.backoff().is_none()
+        {
             return;
         }
         job.failures += 1;
         if rules.max_failures().is_some_and(|max| job.failures >= *max) {
             return self.give_up(at);
         }
+        if self.end_delivery(at) {
+            return;
+        }
+        let job = &mut self.jobs[at];
         if let Some(delays) = rules.backoff().or(rules.retry_delays().filter(|_| has_timed_out)) {
             let nth = (job.failures as usize).min(delays.len()) - 1;
             job.delay = u64::from(delays[nth]);
@@ -249,6 +290,7 @@ impl Model {
             ttr,
             created,
             failures: 0,
+            deliveries: 0,
             ready_at: created,
             state,
         });
@@ -279,7 +321,9 @@ impl Model {
         for (_, at) in &places {
             let job = &mut self.jobs[*at];
             (job.state, job.ready_at) = (State::Ready, self.now);
-            if rules.max_failures().is_some() || rules.retry_delays().or(rules.backoff()).is_some()
+            job.deliveries *= u32::from(rules.max_deliveries().is_none());
+            if rules.max_failures().or(rules.max_deliveries()).is_some()
+                || rules.retry_delays().or(rules.backoff()).is_some()
             {
                 job.failures = 0;
             }
@@ -340,17 +384,20 @@ fn command(model: &mut Model, random: &mut Random, by: u64) -> Option<String> {
                     let job = &mut model.jobs[at];
                     (job.state, job.priority) = (State::Delayed { until: now + 2000 }, 1);
                     job.delay = 2;
+                    model.end_delivery(at);
                     (format!("release {id} 1 2"), "RELEASED".to_owned())
                 }
                 13 => {
                     let job = &mut model.jobs[at];
                     (job.state, job.priority, job.delay) = (State::Ready, 2, 0);
+                    model.end_delivery(at);
                     (format!("release {id} 2 0"), "RELEASED".to_owned())
                 }
                 _ => {
                     let by_client = random.one_in(2);
                     match by_client {
                         true => model.fail(at, false),
+                        false if model.end_delivery(at) => {}
                         false => model.make_ready(at),
                     }
                     model.sessions.remove(&by);
@@ -419,9 +466,9 @@ fn compare(model: &Model, player: &Player) {
             State::Delayed { .. } => "delayed",
             State::Buried { .. } => "buried",
         };
-        let expected = (job.tube.as_str(), state, job.failures);
+        let expected = (job.tube.as_str(), state, job.failures, job.deliveries);
         assert_eq!(
-            (stats.tube.as_str(), stats.state.as_str(), stats.timeouts),
+            (stats.tube.as_str(), stats.state.as_str(), stats.timeouts, stats.reserves),
             expected,
             "{job:?}"
         );
@@ -433,7 +480,7 @@ fn compare(model: &Model, player: &Player) {
 fn run(seed: u64) {
     let (mut random, mut model, mut player) = (Random(seed), Model::default(), Player::new());
     model.now = player.now.0 / 1_000_000;
-    model.level = 2 + seed % 2;
+    model.level = [2, 3, 7][(seed % 3) as usize];
     player.line(&format!("! level {}", model.level));
     for step in 1..=COMMANDS {
         // Each command has a millisecond of its own within the second, so that nothing happens together by chance.
@@ -441,7 +488,11 @@ fn run(seed: u64) {
         pass(&mut model, &mut player, second * 1000 + step);
         if random.one_in(12) {
             let pattern = random.pick(&PATTERNS);
-            let rules: Vec<&str> = (0..random.below(4)).map(|_| random.pick(&RULES)).collect();
+            let mut rules: Vec<&str> = (0..random.below(4)).map(|_| random.pick(&RULES)).collect();
+            if model.level >= 7 && !rules.is_empty() {
+                // `delivery_model` has the overruns, which `max_reserved` would imply.
+                rules.extend([random.pick(&LATER_RULES), "overrun=off"]);
+            }
             let mut typed = TubeRules::default();
             for rule in &rules {
                 let (key, value) = rule.split_once('=').expect("a rule");

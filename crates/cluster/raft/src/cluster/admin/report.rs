@@ -45,7 +45,7 @@ pub struct MemberFigures {
     /// How long jobs were reserved before they were deleted.
     pub jobs_held: HistogramFigures,
     /// The failures of jobs, by cause.
-    pub job_failures: [FailureFigures; 3],
+    pub job_failures: [FailureFigures; beanpole_queue::FailureCause::ALL.len()],
 }
 
 impl Cluster {

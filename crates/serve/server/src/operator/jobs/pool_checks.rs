@@ -1,7 +1,10 @@
 //! Checks the rule `pool` against the rules of all patterns.
 
 use beanpole_protocol::admin::TRASH_PREFIX;
-use beanpole_protocol::{MOVER_TUBE, TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{
+    EffectiveRule, MOVER_TUBE, TubeName, TubePattern, TubeRule, TubeRules, effective_rules,
+    rules_in_force,
+};
 
 /// Why pools would not work as their rules suggest.
 #[derive(Debug, thiserror::Error)]
@@ -28,84 +31,92 @@ pub(in crate::operator) enum PoolError {
     LimitsItself { pool: TubeName, pattern: TubePattern },
     #[error(
         "the dead-letter tube {tube} of `{pattern}` would be in the pool {pool}, whose workers would get the failed \
-         jobs again: name a tube outside the pool"
+         jobs again: name a tube outside the pool, or first set pool=off for {tube}"
     )]
     DeadLetters { tube: TubeName, pattern: TubePattern, pool: TubeName },
-    #[error(
-        "the weight of `{0}` has no effect without `pool`: set both, for example with --inherit, or remove both"
-    )]
-    Weight(TubePattern),
     #[error("share has no effect on `{pattern}`: set it on the pool's own name, {pool}")]
     Share { pattern: TubePattern, pool: TubeName },
 }
 
-/// The rules of all patterns after a change, highest precedence first.
-struct Book<'a>(Vec<(&'a TubePattern, &'a TubeRules)>);
+/// The rules of all patterns after a change.
+struct Book<'a> {
+    /// Highest precedence first.
+    all: Vec<(&'a TubePattern, &'a TubeRules)>,
+    inherits: bool,
+}
 
 pub(in crate::operator) fn check<'a>(
     all: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
+    inherits: bool,
 ) -> Result<(), PoolError> {
-    let mut book = Book(all.collect());
-    book.0.sort_by_cached_key(|(pattern, _)| pattern.precedence());
-    for &(pattern, rules) in &book.0 {
+    let mut book = Book { all: all.collect(), inherits };
+    book.all.sort_by_cached_key(|(pattern, _)| pattern.precedence());
+    for &(pattern, rules) in &book.all {
         if let Some(pool) = rules.pool() {
             book.check_pool(pool)?;
-            book.check_dead_letters(pool, (pattern, rules))?;
             if rules.share().is_some() && !pattern.matches(pool.as_str()) {
                 return Err(PoolError::Share { pattern: pattern.clone(), pool: pool.clone() });
             }
-        } else if rules.weight().is_some()
-            && !pattern.name().is_some_and(|name| book.is_pool(&name))
-        {
-            return Err(PoolError::Weight(pattern.clone()));
         }
     }
-    Ok(())
+    let mut targets = book.all.iter().filter_map(|(it, rules)| Some((it, rules.failed_to()?)));
+    targets.try_for_each(|(pattern, tube)| book.check_dead_letters(pattern, tube))
 }
 
 impl Book<'_> {
     /// Checks the name and the rules of a pool's own tube.
-    fn check_pool(&self, pool: &TubeName) -> Result<(), PoolError> {
-        if pool.as_str().starts_with(TRASH_PREFIX) || pool.as_str() == MOVER_TUBE {
-            return Err(PoolError::Reserved(pool.clone()));
+    fn check_pool(&self, name: &TubeName) -> Result<(), PoolError> {
+        if name.as_str().starts_with(TRASH_PREFIX) || name.as_str() == MOVER_TUBE {
+            return Err(PoolError::Reserved(name.clone()));
         }
-        let Some((pattern, rules)) = self.winner(pool) else { return Ok(()) };
-        self.check_dead_letters(pool, (pattern, rules))?;
-        let (pool, pattern) = (pool.clone(), pattern.clone());
-        match rules.pool() {
-            Some(outer) if *outer != pool => {
-                Err(PoolError::Nested { pool, pattern, outer: outer.clone() })
-            }
-            Some(_) if pattern.name().is_some() => Err(PoolError::Itself(pool)),
-            Some(_) if rules.max_reserved().is_some() || rules.rate().is_some() => {
-                Err(PoolError::LimitsItself { pool, pattern })
-            }
-            _ if rules.coalesce() == Some(&true) => Err(PoolError::Coalesces { pool, pattern }),
-            _ => Ok(()),
+        for EffectiveRule { rule, pattern, .. } in self.effective(name.as_str()) {
+            let is_for_tubes =
+                self.all.iter().any(|it| it.0 == pattern && it.1.pool() == Some(name));
+            let (pool, pattern) = (name.clone(), pattern.clone());
+            return Err(match rule {
+                TubeRule::Pool(outer) if outer != pool => {
+                    PoolError::Nested { pool, pattern, outer }
+                }
+                TubeRule::Pool(_) if pattern.name().is_some() => PoolError::Itself(pool),
+                TubeRule::MaxReserved(_) | TubeRule::Rate(_) if is_for_tubes => {
+                    PoolError::LimitsItself { pool, pattern }
+                }
+                TubeRule::Coalesce(true) => PoolError::Coalesces { pool, pattern },
+                _ => continue,
+            });
         }
+        Ok(())
     }
 
-    fn check_dead_letters(
-        &self,
-        pool: &TubeName,
-        (pattern, rules): (&TubePattern, &TubeRules),
-    ) -> Result<(), PoolError> {
-        let is_inside = |tube: &&TubeName| {
-            *tube == pool || self.winner(tube).and_then(|(_, rules)| rules.pool()) == Some(pool)
+    /// Checks that no tube of `pattern` is in the same pool as its dead-letter `tube`. Its pool can come from any
+    /// pattern that overlaps.
+    fn check_dead_letters(&self, pattern: &TubePattern, tube: &TubeName) -> Result<(), PoolError> {
+        let Some(pool) = self.pool_of(tube.as_str()) else { return Ok(()) };
+        let feeding = self.all.iter().filter(|(_, rules)| rules.pool() == Some(&pool));
+        let own = pattern.matches(pool.as_str()).then(|| pool.to_string());
+        let mut candidates =
+            feeding.filter_map(|(other, _)| other.common_tubes(pattern)).chain(own);
+        let is_affected = |tubes: String| {
+            rules_in_force(&self.effective(&tubes)).failed_to() == Some(tube)
+                && self.pool_of(&tubes).as_ref() == Some(&pool)
         };
-        match rules.failed_to().filter(is_inside).cloned() {
-            Some(tube) => {
-                Err(PoolError::DeadLetters { tube, pattern: pattern.clone(), pool: pool.clone() })
+        match candidates.any(is_affected) {
+            true => {
+                Err(PoolError::DeadLetters { tube: tube.clone(), pattern: pattern.clone(), pool })
             }
-            None => Ok(()),
+            false => Ok(()),
         }
     }
 
-    fn winner(&self, tube: &TubeName) -> Option<(&TubePattern, &TubeRules)> {
-        self.0.iter().copied().find(|(pattern, _)| pattern.matches(tube.as_str()))
+    /// The pool that tubes are in, or of which they are the own tube.
+    fn pool_of(&self, tubes: &str) -> Option<TubeName> {
+        let mut pools = self.all.iter().filter_map(|(_, rules)| rules.pool());
+        let own = pools.find(|pool| pool.as_str() == tubes).cloned();
+        own.or_else(|| rules_in_force(&self.effective(tubes)).pool().cloned())
     }
 
-    fn is_pool(&self, tube: &TubeName) -> bool {
-        self.0.iter().any(|(_, rules)| rules.pool() == Some(tube))
+    fn effective(&self, tubes: &str) -> Vec<EffectiveRule<'_>> {
+        let matching = self.all.iter().copied().filter(|(pattern, _)| pattern.matches(tubes));
+        effective_rules(matching, self.inherits)
     }
 }

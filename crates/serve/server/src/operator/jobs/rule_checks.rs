@@ -1,8 +1,8 @@
 //! Decides on changes of the rules of tubes, and tells them to operators.
 
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, PatternRules, Reply, RulesChange};
-use beanpole_protocol::{InvalidTubePattern, RuleError, TubePattern, TubeRule, TubeRules};
-use beanpole_queue::{Batch, LogicalTime, Nobody, Part, Queue, RULE_PATTERNS_MAX};
+use beanpole_protocol::{InvalidTubePattern, RuleError, RuleKey, TubePattern, TubeRule, TubeRules};
+use beanpole_queue::{Batch, Level, LogicalTime, Nobody, Part, Queue, RULE_PATTERNS_MAX};
 
 use super::pool_checks::{self, PoolError};
 use beanpole_coordination::schedule::{Schedule, ScheduleError};
@@ -38,8 +38,8 @@ pub(in crate::operator) enum RulesError {
     FailedToItself(TubePattern),
     /// Jobs would move between these tubes for ever.
     #[error(
-        "dead_letter would form a cycle ({0}), in which jobs move for ever: give one of these tubes rules of its own \
-         without dead_letter first"
+        "dead_letter would form a cycle ({0}), in which jobs move for ever: first set dead_letter=off for one of \
+         these tubes"
     )]
     Cycle(String),
     /// There is no room for another pattern.
@@ -56,6 +56,7 @@ pub(in crate::operator) enum RulesError {
 /// The rules as an answer.
 pub(in crate::operator) fn told<'a>(
     rules: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
+    inherits: bool,
 ) -> Reply {
     let values = |rules: &TubeRules| {
         rules.iter().map(|rule| (rule.key().to_owned(), rule.value())).collect()
@@ -63,6 +64,7 @@ pub(in crate::operator) fn told<'a>(
     let of_pattern = |(pattern, rules): (&TubePattern, &TubeRules)| PatternRules {
         pattern: pattern.to_string(),
         values: values(rules),
+        inherits,
     };
     Reply::Rules { rules: rules.map(of_pattern).collect() }
 }
@@ -98,8 +100,9 @@ pub(in crate::operator) fn changed(
     }
     pool_checks::check(
         others().chain([(&pattern, &rules)]).filter(|(_, rules)| !rules.is_empty()),
+        queue.inherits_rules(),
     )?;
-    let reply = told(others().chain([(&pattern, &rules)]));
+    let reply = told(others().chain([(&pattern, &rules)]), queue.inherits_rules());
     let length = beanpole_json::encode_reply(&reply).map_or(usize::MAX, |json| json.len() + 1);
     if length as u64 > MESSAGE_BYTES_MAX {
         return Err(RulesError::TooLong);
@@ -109,7 +112,7 @@ pub(in crate::operator) fn changed(
 
 /// Makes these changes to an empty queue. Returns the pattern and the reason for each that `tube set` would refuse.
 pub fn refusals_of_rules(changes: &[RulesChange]) -> Vec<(String, String)> {
-    let (mut queue, mut refusals) = (Queue::new(), Vec::new());
+    let (mut queue, mut refusals) = (empty_queue(), Vec::new());
     for change in changes {
         match changed(&queue, change) {
             Ok((pattern, rules)) => {
@@ -122,7 +125,13 @@ pub fn refusals_of_rules(changes: &[RulesChange]) -> Vec<(String, String)> {
     refusals
 }
 
-/// Checks the rules of a pattern against each other.
+fn empty_queue() -> Queue {
+    let (mut queue, parts) = (Queue::new(), vec![Part::Level { level: Level::NEWEST }]);
+    queue.apply(&Batch { now: LogicalTime(0), parts }, &mut Nobody);
+    queue
+}
+
+/// Checks those rules of a pattern against each other that a tube always gets together.
 fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
     match rules.schedule() {
         Some(_) if pattern.name().is_none() => {
@@ -131,7 +140,7 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
         Some(_) => drop(Schedule::of(rules).transpose()?),
         None => {}
     }
-    let has_delays = rules.backoff().or(rules.retry_delays()).is_some();
+    let sets_rate = rules.iter().any(|rule| rule.key() == "rate");
     for rule in rules.iter() {
         let missing = match rule {
             TubeRule::ScheduleZone(_) | TubeRule::ScheduleBody(_) | TubeRule::ScheduleTtr(_)
@@ -140,7 +149,7 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
                 "schedule"
             }
             TubeRule::Burst(_) if rules.rate().is_none() => "rate",
-            TubeRule::Jitter(_) if !has_delays => "backoff",
+            TubeRule::Off(RuleKey::Burst) if !sets_rate => "rate",
             _ => continue,
         };
         return Err(RulesError::Alone(rule.key(), missing));
@@ -175,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_change_is_merged_into_the_rules_of_its_pattern() {
-        let mut queue = Queue::new();
+        let mut queue = empty_queue();
         for (pattern, rules, all) in [
             ("mail", &[("max_failures", "3"), ("expire", "1h")][..], "max_failures=3 expire=1h"),
             ("mail.*", &[("max_jobs", "9")], "max_jobs=9"),
@@ -206,8 +215,7 @@ mod tests {
             ("mail", &[("schedule", "61 * * * *")], "out of bounds"),
             ("mail", &[("failed_to", "mail")], "name another tube"),
             ("mail", &[("burst", "5")], "without `rate`"),
-            ("mail", &[("jitter", "5%")], "without `backoff`"),
-            ("mail", &[("weight", "5")], "--inherit"),
+            ("mail", &[("burst", "off")], "without `rate`"),
             ("mail", &[("pool", "mail")], "cannot join itself"),
             ("mail.*", &[("pool", "mail"), ("share", "workers")], "the pool's own name, mail"),
             ("mail.*", &[("pool", "trash.mail")], "another purpose"),
@@ -215,22 +223,34 @@ mod tests {
             ("mail*", &[("pool", "mail"), ("coalesce", "true")], "retries of all keys"),
             ("mail.*", &[("pool", "mail"), ("dead_letter", "mail.failed")], "outside the pool"),
         ] {
-            let error = apply(&mut Queue::new(), &change(pattern, rules)).expect_err(words);
+            let error = apply(&mut empty_queue(), &change(pattern, rules)).expect_err(words);
             assert!(error.contains(words), "{error}");
         }
     }
 
     #[test]
     fn a_change_of_any_pattern_must_keep_the_pools_sound() {
-        let mut queue = Queue::new();
+        let mut queue = empty_queue();
         for (pattern, rules, words) in [
-            ("a.failed", &[("expire", "1h")][..], None),
+            ("a.failed", &[("pool", "off"), ("expire", "1h")][..], None),
             ("a.*", &[("pool", "a"), ("dead_letter", "a.failed")], None),
             ("a", &[("weight", "2")], None),
             ("a", &[("pool", "b")], Some("do not nest")),
             ("b.*", &[("pool", "a.b")], Some("do not nest")),
             ("a", &[("dead_letter", "a.1")], Some("outside the pool")),
-            ("a.failed", &[("expire", "")], Some("outside the pool")),
+            ("a.failed", &[("pool", "")], Some("outside the pool")),
+            ("c.*.x", &[("pool", "c")], None),
+            ("*.eu.*", &[("dead_letter", "c.failed.x")], Some("outside the pool")),
+            ("*", &[("dead_letter", "c.failed.x")], Some("outside the pool")),
+            ("d*", &[("pool", "d")], None),
+            ("d", &[("rate", "1/s")], None),
+            ("d*", &[("max_reserved", "1")], Some("the whole pool")),
+            ("d", &[("max_reserved", "off")], None),
+            ("d*", &[("max_reserved", "1")], None),
+            ("f*", &[("max_deliveries", "3"), ("dead_letter", "f1")], None),
+            ("f1", &[("dead_letter", "f2")], Some("cycle (f1 -> f2 -> f1)")),
+            ("f2", &[("dead_letter", "off")], None),
+            ("f1", &[("dead_letter", "f2")], None),
         ] {
             let result = apply(&mut queue, &change(pattern, rules));
             match words {
@@ -244,7 +264,7 @@ mod tests {
 
     #[test]
     fn rules_have_room_for_so_many_patterns_and_bytes() {
-        let mut queue = Queue::new();
+        let mut queue = empty_queue();
         let set = |queue: &mut Queue, number: usize, key, value: &str| {
             apply(queue, &change(&format!("tube{number}"), &[(key, value)]))
         };
