@@ -1,4 +1,4 @@
-//! What a client tells a member for operators to see. Notes travel in `do` frames and get no reply. They go only to a
+//! What a client tells a member beside its commands. Notes travel in `do` frames and get no reply. They go only to a
 //! member whose [`Offer`](super::Offer) accepts them.
 
 use std::net::SocketAddr;
@@ -35,6 +35,9 @@ pub enum Note {
         /// It holds until the next such note, or the end of the trunk.
         has_expired: bool,
     },
+    /// `note leaving`: the client gives up this trunk, and will resume its sessions. Without this note, a member takes
+    /// the end of the trunk for the end of the client's process.
+    Leaving,
 }
 
 impl Note {
@@ -46,6 +49,7 @@ impl Note {
             Self::Peer(address) => format!("note peer {address}\r\n"),
             Self::Certificate { has_expired: true } => "note certificate expired\r\n".to_owned(),
             Self::Certificate { has_expired: false } => "note certificate current\r\n".to_owned(),
+            Self::Leaving => "note leaving\r\n".to_owned(),
             Self::Unknown => "note \r\n".to_owned(),
             Self::Unreached(members) => unreached_line(members),
             Self::Refused { reason, commands, puts } => {
@@ -69,6 +73,7 @@ impl Note {
             Some(("peer", address)) => address.parse().ok().map(Self::Peer),
             Some(("certificate", "expired")) => Some(Self::Certificate { has_expired: true }),
             Some(("certificate", "current")) => Some(Self::Certificate { has_expired: false }),
+            None if line == "leaving" => Some(Self::Leaving),
             None if line == "unreached" => Some(Self::Unreached(Vec::new())),
             Some(("unreached", ids)) => {
                 ids.split(' ').map(|id| id.parse().ok()).collect::<Option<_>>().map(Self::Unreached)
@@ -118,6 +123,7 @@ mod tests {
             (Note::Unreached(vec![]), "note unreached\r\n"),
             (Note::Certificate { has_expired: true }, "note certificate expired\r\n"),
             (Note::Certificate { has_expired: false }, "note certificate current\r\n"),
+            (Note::Leaving, "note leaving\r\n"),
             (refused, "note refused 3 2 job size\r\n"),
         ] {
             let ClientFrame::Do { payload, .. } = note.frame(ChannelNumber(1)) else { panic!() };

@@ -39,6 +39,12 @@ impl ReservedStats {
         Self { channel, job, time_left, waited: Duration::ZERO, age, yaml }
     }
 
+    /// The body of the reply to `stats-job` as the member has sent it.
+    #[must_use]
+    pub fn first_yaml(&self) -> Bytes {
+        self.yaml.clone()
+    }
+
     /// The body of the reply to `stats-job` when `elapsed` has passed.
     #[must_use]
     pub fn yaml(&self, elapsed: Duration) -> Bytes {

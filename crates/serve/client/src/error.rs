@@ -8,8 +8,8 @@ use super::options::OptionsError;
 /// Why a session has ended. Commands that were in flight may or may not have been executed.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum End {
-    /// The session had no contact with any member for the length of its lease, or a permission was
-    /// revoked. Its reserved jobs are ready again.
+    /// The session had no contact with any member for longer than [`Options::lease`](super::Options::lease)
+    /// allows, or a permission was revoked. It cannot finish its reserved jobs.
     #[error("the session's lease has expired, or a permission was revoked")]
     Lapsed,
     /// No member would open or resume the session, because a cluster limit is reached.

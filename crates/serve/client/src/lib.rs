@@ -7,7 +7,8 @@
 //! If its member crashes, hangs or becomes unreachable, the session moves to another member with
 //! all of that state and with its commands in flight. Each command is executed exactly once, and
 //! replies arrive in command order. A session ends when it is dropped, or when it has had no
-//! contact with any member for the length of its lease ([`Options::lease`]).
+//! contact with any member for too long ([`Options::lease`]). By default, that costs it no job
+//! before the job's TTR ends.
 //!
 //! ```no_run
 //! # mod beanpole { pub use beanpole_client as client; }

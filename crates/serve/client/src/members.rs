@@ -284,6 +284,7 @@ impl Members {
         let sessions = trunk.sessions();
         tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
         self.remove(&trunk);
+        task::spawn(trunk.give_up());
     }
 
     /// All clients lose a member or get a hint at the same time, and their TLS handshakes together would stall it.
@@ -320,8 +321,7 @@ impl Members {
         loop {
             sleep(jittered(ROUND)).await;
             denied_rounds = if self.is_locked_out() { denied_rounds + 1 } else { 0 };
-            let patience = self.options.patience.as_secs();
-            for session in self.expired(if denied_rounds > DENIED_ROUNDS { 0 } else { patience }) {
+            for session in self.expired(denied_rounds > DENIED_ROUNDS) {
                 session.end(End::Unavailable);
             }
             self.settle();
@@ -376,9 +376,10 @@ impl Members {
         self.settle();
     }
 
-    /// Counts a round for all detached sessions. Removes those that have ended, and returns those that have
-    /// waited for more than `rounds_max`.
-    fn expired(&self, rounds_max: u64) -> Vec<Arc<SharedSession>> {
+    /// Counts a round for all detached sessions. Removes those that have ended, and returns those that must
+    /// wait no longer.
+    fn expired(&self, is_denied: bool) -> Vec<Arc<SharedSession>> {
+        let rounds_max = if is_denied { 0 } else { self.options.patience.as_secs() };
         // Not under the lock: it must be free when that of a session is taken.
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());
@@ -388,7 +389,8 @@ impl Members {
                 true => 0,
                 false => detached.rounds.saturating_add(1),
             };
-            match u64::from(detached.rounds) > rounds_max {
+            let is_late = u64::from(detached.rounds) > rounds_max;
+            match is_late && (is_denied || !detached.session.waits_on_for_jobs()) {
                 true => expired.push(detached.session),
                 false => waiting.push_back(detached),
             }

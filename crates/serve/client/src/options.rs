@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_protocol::trunk::{LEASE_MILLIS_MAX, LEASE_MILLIS_MIN};
+use beanpole_protocol::trunk::{LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, LEASE_MILLIS_UNSET};
 
 /// The maximum number of member addresses of a client.
 pub const MEMBERS_MAX: usize = 16;
@@ -12,7 +12,10 @@ pub const MEMBERS_MAX: usize = 16;
 pub struct Options {
     /// How long a session survives without contact with any member. When the lease expires, the
     /// session's reserved jobs become ready again. From 1 to 60 s inclusive, truncated to
-    /// milliseconds; 10 s by default.
+    /// milliseconds.
+    ///
+    /// The default, 10,001 ms, stands for no choice: a session without contact then keeps each job
+    /// until its TTR ends. If its process ends, or the cluster is below level 7, that is an ordinary lease.
     pub lease: Duration,
     /// The timeout for connecting to a member. At least 1 ms; 1 s by default.
     pub dial_timeout: Duration,
@@ -20,7 +23,8 @@ pub struct Options {
     /// 10 ms; 500 ms by default.
     pub ping_limit: Duration,
     /// How long a session waits while no member is reachable, before it ends with
-    /// [`End::Unavailable`](super::End::Unavailable). At least 1 s; 60 s by default.
+    /// [`End::Unavailable`](super::End::Unavailable). At least 1 s; 60 s by default. With the default
+    /// [`lease`](Self::lease), a session that holds jobs waits without a limit, so that it can finish them.
     pub patience: Duration,
 }
 
@@ -54,7 +58,7 @@ pub enum OptionsError {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            lease: Duration::from_secs(10),
+            lease: Duration::from_millis(LEASE_MILLIS_UNSET.into()),
             dial_timeout: Duration::from_secs(1),
             ping_limit: Duration::from_millis(500),
             patience: Duration::from_secs(60),

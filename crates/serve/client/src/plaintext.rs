@@ -12,6 +12,10 @@ impl Stream {
         false
     }
 
+    pub(crate) fn socket(&self) -> &Socket {
+        &self.0
+    }
+
     pub(crate) fn has_unsent(&self) -> bool {
         false
     }

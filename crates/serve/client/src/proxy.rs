@@ -50,6 +50,9 @@ impl SharedSession {
     /// Keeps the statistics of the job that the session has just reserved.
     pub(super) fn keep_stats(&self, stats: ReservedStats) {
         let state = &mut *self.state.lock();
+        if let Some(kept) = state.core.held.stats(stats.job).filter(|_| state.proxy.is_some()) {
+            *kept = stats.first_yaml();
+        }
         // With another command under way, they may be those of an earlier reservation.
         if state.core.awaits_nothing()
             && let Some(reservation) = state.proxy.as_mut().and_then(|it| it.reservation.as_mut())

@@ -130,6 +130,12 @@ impl Session {
         !self.shared.state.lock().core.held.is_empty()
     }
 
+    /// The body of `stats-job` for one of [`Self::held_jobs`], from the moment of its reservation. Only the session of a
+    /// proxy keeps it, and a member may have sent none.
+    pub fn stats_at_reservation(&self, job: u64) -> Option<Bytes> {
+        self.shared.state.lock().core.held.stats(job).filter(|it| !it.is_empty()).cloned()
+    }
+
     /// Removes a job whose reservation is known to have ended from [`Self::held_jobs`]. It sends nothing.
     pub fn forget_job(&self, job: u64) {
         self.shared.state.lock().core.held.remove(job);
@@ -151,7 +157,8 @@ impl Session {
     }
 
     /// Closes the session like a client that disconnects, which releases its reserved jobs. Waits
-    /// until a member has confirmed that, or the session has ended for another reason.
+    /// until a member has confirmed that, the session has ended for another reason, or no member
+    /// has been reachable for [`Options::patience`](super::Options::patience).
     pub async fn close(self) {
         self.end_input();
         self.hand_back().await;

@@ -22,7 +22,7 @@ const ROOM_UNITS: usize = 256;
 
 const UNIT_BYTES: usize = 1 << 10;
 
-/// How often in a row a session may be refused or moved away before it ends.
+/// How often in a row a session may be refused or moved away before it ends, unless it keeps jobs.
 const REFUSALS_MAX: u32 = 50;
 
 /// For how long after `recent_until` the cluster knows whether a session has expired, nanoseconds. It vouches for the
@@ -188,6 +188,14 @@ impl SharedSession {
         AttachOutcome::Asked
     }
 
+    /// Whether a session whose patience has run out still waits for a member, because the cluster may keep jobs for it.
+    /// If it is closed, it waits in order to free them, but its user waits no longer.
+    pub(super) fn waits_on_for_jobs(&self) -> bool {
+        let mut state = self.state.lock();
+        state.ends = None;
+        state.core.keeps_jobs()
+    }
+
     /// Whether the session has ended.
     pub(super) fn has_ended(&self) -> bool {
         self.state.lock().end.is_some()
@@ -336,9 +344,9 @@ impl SharedSession {
 
     /// Moves to another connection: the member has refused the session, or moved it away.
     fn find_another(self: &Arc<Self>, state: &mut SessionState, members: &Arc<Members>) {
-        state.refusals += 1;
+        state.refusals = state.refusals.saturating_add(1);
         let is_wanted = self.leave(state);
-        if state.refusals > REFUSALS_MAX {
+        if state.refusals > REFUSALS_MAX && !state.core.keeps_jobs() {
             self.end_with(state, End::Refused);
         } else if is_wanted {
             let (session, members) = (Arc::clone(self), Arc::clone(members));
@@ -428,7 +436,7 @@ impl SessionState {
     fn survive_lapse(&mut self, trunk: &Trunk) -> bool {
         // A recovered cluster has the jobs of its predecessor, but none of its sessions.
         let is_same_cluster = self.opened_in.is_none_or(|it| it == trunk.cluster);
-        // Only a user who has asked to fail fast expects `INTERNAL_ERROR` instead of a closed connection.
+        // Only the user of a proxy that fails fast expects `INTERNAL_ERROR` instead of a closed connection.
         let may_renew = self.fails_fast() || !self.core.has_command_in_doubt();
         self.recent_until
             .is_some_and(|until| self.core.reopen(is_same_cluster && boot_nanos() < until))

@@ -4,6 +4,7 @@
 //! connection's own task writes the rest, reads, and pings the member (`keepalive`).
 
 mod dial;
+mod farewell;
 mod keepalive;
 
 use std::io;

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 use super::entry::Entry;
 
 /// The most jobs that are remembered. The oldest is forgotten first, because a worker finishes it first.
@@ -9,8 +11,9 @@ const JOBS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldJobs {
-    /// Oldest first. A job stays here beyond its TTR, because its worker may still be running it.
-    jobs: VecDeque<u64>,
+    /// Oldest first. A job stays here beyond its TTR, because its worker may still be running it. Each has
+    /// its statistics at the reservation, which are empty if the member has sent none.
+    jobs: VecDeque<(u64, Bytes)>,
     pub(super) has_received_any: bool,
 }
 
@@ -22,7 +25,7 @@ impl HeldJobs {
             if self.jobs.len() == JOBS_MAX {
                 self.jobs.pop_front();
             }
-            self.jobs.push_back(job);
+            self.jobs.push_back((job, Bytes::new()));
             self.has_received_any = true;
         } else if let Some(job) = entry.finished_job() {
             self.remove(job);
@@ -30,11 +33,15 @@ impl HeldJobs {
     }
 
     pub(crate) fn remove(&mut self, job: u64) {
-        self.jobs.retain(|it| *it != job);
+        self.jobs.retain(|(it, _)| *it != job);
     }
 
     pub(super) fn contains(&self, job: u64) -> bool {
-        self.jobs.contains(&job)
+        self.jobs.iter().any(|(it, _)| *it == job)
+    }
+
+    pub(crate) fn stats(&mut self, job: u64) -> Option<&mut Bytes> {
+        self.jobs.iter_mut().rev().find(|(it, _)| *it == job).map(|(_, stats)| stats)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -42,6 +49,6 @@ impl HeldJobs {
     }
 
     pub(crate) fn to_vec(&self) -> Vec<u64> {
-        self.jobs.iter().copied().collect()
+        self.jobs.iter().map(|(job, _)| *job).collect()
     }
 }

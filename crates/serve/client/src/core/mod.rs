@@ -25,7 +25,7 @@ mod tubes;
 use std::collections::VecDeque;
 
 use beanpole_protocol::trunk::{
-    ANSWERED_OPEN_IF_LOST, ChannelNumber, ClientFrame, MemberFrame, Token,
+    ANSWERED_OPEN_IF_LOST, ChannelNumber, ClientFrame, LEASE_MILLIS_UNSET, MemberFrame, Token,
 };
 use beanpole_protocol::{PutKey, TubeName};
 use bytes::Bytes;
@@ -399,6 +399,12 @@ impl SessionCore {
 
     pub(super) fn lease_millis(&self) -> u32 {
         self.lease_millis
+    }
+
+    /// Whether it has jobs that the cluster leaves with it through silence. Only the cluster knows for how long, because
+    /// a TTR stands still during an outage.
+    pub(super) fn keeps_jobs(&self) -> bool {
+        self.lease_millis == LEASE_MILLIS_UNSET && !self.held.is_empty()
     }
 
     /// Whether the session has ended.

@@ -3,6 +3,7 @@
 mod denial;
 mod fake;
 mod fleet;
+mod holding;
 mod slow;
 
 use std::collections::BTreeSet;

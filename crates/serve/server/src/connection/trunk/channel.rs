@@ -50,6 +50,8 @@ pub(super) struct Channel {
     pub(super) bodies: usize,
     /// The address that an agent has reported for its worker, until the pipeline has it.
     pub(super) peer: Option<Box<SocketAddr>>,
+    /// Its client has chosen no lease, so its session keeps its jobs through silence.
+    pub(super) has_unset_lease: bool,
 }
 
 /// The stage of a channel determines how frames and outcomes are handled:
@@ -127,6 +129,7 @@ impl Channel {
             counted_bytes: 0,
             bodies: 0,
             peer: None,
+            has_unset_lease: false,
         }
     }
 

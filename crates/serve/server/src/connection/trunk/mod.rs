@@ -13,6 +13,7 @@ mod silence;
 mod state;
 mod subscription;
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use beanpole_protocol::trunk::{ClientFrameDecoder, ClusterView};
@@ -82,7 +83,9 @@ impl Trunk {
     /// `buffer` has the input after the command that made the connection a trunk.
     pub(super) async fn serve(self: Arc<Self>, mut buffer: BytesMut) -> End {
         let end = self.serve_channels(&mut buffer).await;
-        self.state.lock().leave();
+        let error = self.transport.error.get();
+        let is_reset = matches!(error, Some(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe));
+        self.state.lock().leave(end == End::Left || end == End::Broken && is_reset);
         end
     }
 

@@ -1,5 +1,5 @@
-//! Detects a trunk whose client is frozen or partitioned. Otherwise its sessions would keep their jobs reserved
-//! forever.
+//! Detects a trunk whose client is frozen or partitioned. Otherwise its sessions would get further jobs, and keep
+//! their overdue ones.
 //!
 //! Clients send a ping at least every 2 s. The member counts its own ticks instead of measuring elapsed time. A pause
 //! of the member itself is thus only one tick, and it reads what has arrived before the next.

@@ -35,6 +35,7 @@ impl TrunkState {
                     self.contact.set_version(&version);
                     ClientTooOld::check(Some(self.version.insert(version)))?;
                 }
+                (Note::Leaving, _) => self.is_given_up = true,
                 (Note::Unreached(members), _) => self.contact.set_unreached(members),
                 (Note::Certificate { has_expired }, _) => self.contact.set_expired(has_expired),
                 (Note::Refused { reason, commands, puts }, _) => {

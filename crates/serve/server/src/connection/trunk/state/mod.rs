@@ -9,7 +9,8 @@ use std::time::Duration;
 use beanpole_coordination::versions::ClientTooOld;
 use beanpole_protocol::Reply;
 use beanpole_protocol::trunk::{
-    ANSWERED_OPEN_IN_EPOCH, ChannelNumber, ClientFrame, FrameError, MemberFrame, Token,
+    ANSWERED_OPEN_IN_EPOCH, ChannelNumber, ClientFrame, FrameError, LEASE_MILLIS_UNSET,
+    MemberFrame, Token,
 };
 use bytes::{Buf, BytesMut};
 use sha2::{Digest, Sha256};
@@ -25,8 +26,8 @@ use crate::context::{CHANNEL_BYTES, Client, Contact, ListPass, ReadContext, Serv
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
-    TokenHash, Turn,
+    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Level, Numbered, Op, Outcome,
+    Queue, TokenHash, Turn,
 };
 use beanpole_raft::ReadId;
 use beanpole_system::simulated::reached;
@@ -96,6 +97,8 @@ pub(super) struct TrunkState {
     authorizer: Option<Authorizer>,
     /// The release that the client has reported, which it does before its first session.
     version: Option<String>,
+    /// The client has said that it outlives this trunk.
+    is_given_up: bool,
     subscription: Subscription,
     contact: Contact,
 }
@@ -125,6 +128,7 @@ impl TrunkState {
             subscription: Subscription::default(),
             contact,
             version: None,
+            is_given_up: false,
             authorizer: transport
                 .with_state(|state| state.pipeline.authorizer().map(Authorizer::for_another)),
         }
@@ -247,6 +251,7 @@ impl TrunkState {
         let is_fenced = epoch.is_some() && early.is_some();
         let needs_retry = epoch.is_some() && !is_fenced && !planted::is(Bug::OpeningUnfenced);
         let mut begun = Channel::new(number, channel, token, opens, needs_retry);
+        begun.has_unset_lease = lease_millis == LEASE_MILLIS_UNSET;
         self.server.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
         self.contact.set_sessions(self.channels.len());
@@ -454,12 +459,17 @@ impl TrunkState {
         self.channel_changed(number);
     }
 
-    /// Detaches all sessions from a trunk that has ended. The client resumes them at another member, or their
-    /// leases expire.
-    pub(super) fn leave(&mut self) {
-        let numbers: Vec<ConnectionNumber> = self.channels.keys().copied().collect();
-        for number in numbers {
-            self.server.submit(Op::plain(number, Turn(0), Action::Detach));
+    /// Detaches all sessions from a trunk that has ended, so that the client can resume them at another member. If the
+    /// client's side has closed it without notice, the client's process has ended, and its workers can finish no job.
+    pub(super) fn leave(&mut self, is_closed_by_client: bool) {
+        let is_gone = is_closed_by_client
+            && !self.is_given_up
+            && self.server.try_read_local(|it| Some(it.level())) >= Some(Level::HOLDING_RULE);
+        let channels =
+            Vec::from_iter(self.channels.values().map(|it| (it.number, it.has_unset_lease)));
+        for (number, has_unset_lease) in channels {
+            let end = if is_gone && has_unset_lease { Action::Disconnect } else { Action::Detach };
+            self.server.submit(Op::plain(number, Turn(0), end));
             self.forget(number);
         }
         // A late outcome may still call `count`, which must not charge any memory then.
