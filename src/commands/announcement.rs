@@ -15,11 +15,7 @@ pub(super) fn announce(
     json: Option<Value>,
 ) {
     let role = token.role();
-    let flags = match role {
-        Role::Member => " --address HOST",
-        Role::Agent => " --fail-after 5s",
-        Role::Admin | Role::Monitor => "",
-    };
+    let flags = if role == Role::Member { " --address HOST" } else { "" };
     let command = format!("{} {}{flags}", role.command(), shell_word(token.reveal().as_ref()));
     if let Some(mut json) = json {
         (json["name"], json["token"]) = (token.name().into(), token.reveal().into());

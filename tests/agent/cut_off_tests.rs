@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use super::host::AppHost;
 use crate::support::{Client, Cluster, PATIENCE, Relay, cluster_of};
 
@@ -76,4 +78,47 @@ fn the_longest_lease_keeps_a_job_through_a_partition_of_half_a_minute() {
     assert!(rival.is_silent_for(Duration::from_secs(30)));
     relay.open();
     worker.expect("delete 1", "DELETED");
+}
+
+#[test]
+fn only_the_end_of_an_agent_or_its_lease_frees_a_job_before_the_ttr() {
+    let cluster = cluster_of(1);
+    let relay = Relay::to(cluster.address(0), usize::MAX);
+    let cut_off = AppHost::start(&format!("--members {}", relay.address));
+    let [paused, leased, killed] = ["", "--lease 10", ""].map(|it| AppHost::before(&cluster, it));
+    let mut workers = [&cut_off, &paused, &leased, &killed].map(|host| host.holder(600));
+    let mut rival = cluster.client(0);
+    // The member still hears this agent, which gives up one connection after another.
+    relay.hold_replies();
+    paused.signal(Signal::STOP);
+    leased.signal(Signal::STOP);
+    killed.signal(Signal::KILL);
+    for freed in ["RESERVED 4 ", "RESERVED 3 "] {
+        rival.send(b"reserve\r\n").unwrap();
+        assert!(rival.reply(EXPIRY_MAX).unwrap().starts_with(freed.as_bytes()), "{freed}");
+    }
+    rival.expect("reserve-with-timeout 5", "TIMED_OUT");
+    relay.open();
+    paused.signal(Signal::CONT);
+    workers[0].expect("delete 1", "DELETED");
+    workers[1].expect("delete 2", "DELETED");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn only_workers_with_jobs_outlast_a_partition_of_over_a_minute() {
+    let (cluster, relay, host) = behind_relay("");
+    let [mut busy, mut done, leaving] = [(); 3].map(|()| host.holder(600));
+    let (mut idle, mut rival) = (host.client(), cluster.client(0));
+    idle.expect("reserve-with-timeout 0", "TIMED_OUT");
+    relay.hold_replies();
+    host.wait_for_log("disconnected from a member");
+    done.send(b"delete 2\r\n").unwrap();
+    drop(leaving);
+    assert!(idle.is_closed_within(EXPIRY_MAX));
+    rival.expect("reserve-with-timeout 3", "TIMED_OUT");
+    relay.open();
+    assert_eq!(done.reply_line().unwrap(), "DELETED");
+    busy.expect("delete 1", "DELETED");
+    rival.expect_prefix("reserve", "RESERVED 3 ");
 }

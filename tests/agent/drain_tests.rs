@@ -2,7 +2,8 @@
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixDatagram, UnixListener};
+use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use rustix::process::Signal;
 
 use super::host::AppHost;
 use crate::support::{
-    Client, Cluster, Machine, PATIENCE, Process, Target, cluster_of, now, wait_until,
+    Client, Cluster, Machine, PATIENCE, Process, Target, cluster_of, now, tube_command, wait_until,
 };
 
 const MOMENT: Duration = Duration::from_millis(300);
@@ -79,7 +80,7 @@ fn a_drain_warns_of_a_deadline_and_does_not_wait_for_a_job_that_has_timed_out() 
 #[test]
 fn a_drain_does_not_wait_for_a_job_that_another_worker_has_taken_over() {
     let cluster = cluster_of(1);
-    let mut host = AppHost::before(&cluster, "--drain-timeout 10m");
+    let mut host = AppHost::before(&cluster, "");
     let (mut worker, mut other) = (host.holder(3), cluster.client(0));
     other.expect_prefix("reserve", "RESERVED 1");
     worker.expect("reserve-with-timeout 0", "TIMED_OUT");
@@ -142,27 +143,80 @@ fn connections_wait_at_an_inherited_socket_for_the_next_agent() {
     }
 }
 
+fn set_rule(cluster: &Cluster, rule: &str) {
+    let output = tube_command(&cluster.data(0), &["set", "default", rule]).output();
+    assert!(output.expect("it runs").status.success());
+}
+
 #[test]
-fn a_drain_waits_for_a_run_that_has_outlasted_its_ttr() {
+fn a_drain_waits_for_a_run_that_overrun_protects() {
     let cluster = cluster_of(1);
+    set_rule(&cluster, "overrun=1h");
     let host = AppHost::before(&cluster, "");
     let mut worker = host.holder(1);
     host.signal(Signal::TERM);
-    assert!(!worker.is_closed_within(Duration::from_secs(2)));
+    assert!(!worker.is_closed_within(Duration::from_secs(3)));
     host.client().expect("reserve-job 1", "OUT_OF_MEMORY");
     worker.expect("delete 1", "DELETED");
+    worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+}
+
+#[test]
+fn a_hung_worker_holds_a_drain_only_until_the_time_of_its_job_is_up() {
+    let cluster = cluster_of(1);
+    set_rule(&cluster, "overrun=2s");
+    for blocks_writes in [false, true] {
+        let mut host = AppHost::before(&cluster, "");
+        let (began, mut worker) = (now(), host.client());
+        let job = worker.put("0 0 2", &vec![b'x'; 60_000]).unwrap().replace("INSERTED ", "");
+        worker.expect_prefix(&format!("reserve-job {job}"), "RESERVED");
+        if blocks_writes {
+            worker.send(format!("peek {job}\r\n").repeat(500).as_bytes()).unwrap();
+            sleep(Duration::from_secs(1));
+        }
+        host.signal(Signal::TERM);
+        assert!(host.agent.wait_for_end(Duration::from_secs(25)).is_some(), "{blocks_writes}");
+        assert!(now() - began >= Duration::from_secs(4), "{blocks_writes}");
+    }
+}
+
+#[test]
+fn a_drain_waits_for_a_second_delivery_whose_ttr_stood_still_without_a_quorum() {
+    let mut cluster = cluster_of(3);
+    let (host, leader) = (AppHost::before(&cluster, ""), cluster.leader());
+    let mut worker = host.holder(10);
+    worker.expect("release 1 0 0", "RELEASED");
+    worker.expect_prefix("reserve", "RESERVED 1");
+    worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+    let lost = [leader, (leader + 1) % 3];
+    lost.iter().for_each(|it| cluster.kill(*it));
+    host.signal(Signal::TERM);
+    assert!(!worker.is_closed_within(Duration::from_secs(11)));
+    lost.iter().for_each(|it| cluster.spawn(*it));
+    host.wait_for_log("a member serves again");
+    assert!(!worker.is_closed_within(Duration::from_secs(1)));
+    worker.expect("touch 1", "TOUCHED");
+}
+
+#[test]
+fn a_drain_warns_a_consumer_of_a_deadline_between_its_polls() {
+    let cluster = cluster_of(1);
+    let host = AppHost::before(&cluster, "");
+    let mut worker = host.holder(3);
+    host.signal(Signal::TERM);
+    for _ in 0..2 {
+        wait_until("the consumer is warned", PATIENCE, || {
+            sleep(Duration::from_millis(100));
+            worker.ask("reserve-with-timeout 0").unwrap() == "DEADLINE_SOON"
+        });
+        worker.expect("touch 1", "TOUCHED");
+    }
 }
 
 #[test]
 fn a_drain_that_times_out_counts_no_failure_for_a_worker_that_waits_for_more() {
     let cluster = cluster_of(1);
-    assert!(
-        crate::support::tube_command(&cluster.data(0), &["set", "default", "max_failures=1"])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    set_rule(&cluster, "max_failures=1");
     let mut host = AppHost::before(&cluster, "--drain-timeout 4s");
     let mut worker = host.holder(600);
     worker.expect("put 0 0 3 1\r\ny", "INSERTED 2");
@@ -202,21 +256,61 @@ fn an_agent_logs_and_ignores_the_user_signals() {
 }
 
 #[test]
-fn a_drain_does_not_wait_for_jobs_that_were_left_for_a_retry() {
+fn a_drain_waits_for_the_first_job_of_a_consumer_that_polls_while_it_works() {
     let cluster = cluster_of(1);
     let mut host = AppHost::before(&cluster, "");
-    let reserves = ["reserve", "reserve-with-timeout 0", "reserve-with-timeout 3"];
-    for (mut worker, reserve) in reserves.map(|it| (host.holder(600), it)) {
-        std::thread::spawn(move || {
-            while worker.ask(reserve).is_ok() {
-                sleep(MOMENT);
-            }
-        });
-    }
+    let mut worker = host.holder(600);
     host.signal(Signal::TERM);
-    assert!(host.agent.wait_for_end(Duration::from_secs(15)).is_some(), "it waits for no work");
-    cluster.client(0).expect_prefix("reserve", "RESERVED 1 ");
-    host.wait_for_log("not waiting for a worker that only asks for more jobs");
+    let began = now();
+    while now() - began < Duration::from_secs(8) {
+        worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+        sleep(MOMENT);
+    }
+    worker.expect("delete 1", "DELETED");
+    host.expect_exit();
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_drain_has_no_limit_but_the_ttr_even_in_an_outage() {
+    let (cluster, mut lost) = (cluster_of(1), cluster_of(1));
+    let mut host = AppHost::before(&cluster, "");
+    let [mut patient, mut overdue] = [(); 2].map(|()| AppHost::before(&lost, ""));
+    let (mut worker, mut waiting) = (host.holder(600), patient.holder(600));
+    let _hung = overdue.holder(5);
+    // The agent learns the TTR just after the job.
+    sleep(MOMENT);
+    lost.kill(0);
+    [&host, &patient, &overdue].iter().for_each(|it| it.signal(Signal::TERM));
+    assert!(!worker.is_closed_within(Duration::from_secs(66)));
+    overdue.expect_exit();
+    worker.expect("delete 1", "DELETED");
+    lost.restart(0);
+    waiting.expect("delete 1", "DELETED");
+    host.expect_exit();
+    patient.expect_exit();
+}
+
+#[test]
+fn a_drain_keeps_asking_systemd_for_time() {
+    let (cluster, machine) = (cluster_of(1), Machine::new());
+    let systemd = UnixDatagram::bind(machine.path("notify")).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    let expect = |text: &str| {
+        let mut message = [0; 256];
+        wait_until(text, PATIENCE, || {
+            let length = systemd.recv(&mut message).expect("the agent sends more");
+            String::from_utf8_lossy(&message[..length]).contains(text)
+        });
+    };
+    let line = super::host::line(&machine, &format!("--members {}", cluster.address(0)));
+    let mut command = machine.program(&Target::Beanpole.program().unwrap());
+    command.args(line.split(' ')).env("NOTIFY_SOCKET", machine.path("notify"));
+    let host = AppHost { agent: Process::start(command.stderr(Stdio::null())).unwrap(), machine };
+    expect("READY=1");
+    let _worker = host.holder(600);
+    host.signal(Signal::TERM);
+    ["STOPPING=1", "EXTEND_TIMEOUT_USEC=", "EXTEND_TIMEOUT_USEC="].into_iter().for_each(expect);
 }
 
 #[test]
@@ -226,7 +320,6 @@ fn a_drain_lets_a_partial_batch_and_parallel_jobs_finish() {
     let hosts = [(); 2].map(|()| AppHost::before(&cluster, ""));
     let [mut batch, mut parallel] = hosts.each_ref().map(|host| host.holder(600));
     parallel.expect("reserve-with-timeout 0", "TIMED_OUT");
-    parallel.expect("touch 2", "TOUCHED");
     batch.send(b"reserve-with-timeout 500\r\n").unwrap();
     hosts.iter().for_each(|host| host.signal(Signal::TERM));
     let began = now();

@@ -25,7 +25,7 @@ fn expect_jobs(client: &mut Client, tube: &str, count: u32) {
 #[test]
 fn puts_are_refused_at_once_from_the_sixth_second_of_an_outage() {
     let mut cluster = cluster_of(3);
-    let host = AppHost::before(&cluster, "--fail-after 5s");
+    let host = AppHost::before(&cluster, "");
     let (mut lasting, mut waiting, mut worker) = (host.client(), host.client(), host.client());
     lasting.expect("use mail", "USING mail");
     lasting.expect(PUT, "INSERTED 1");
@@ -58,7 +58,7 @@ fn puts_are_refused_at_once_from_the_sixth_second_of_an_outage() {
 }
 
 #[test]
-fn the_printed_invitation_makes_an_agent_fail_fast_at_every_later_start() {
+fn an_invited_agent_fails_fast_at_every_later_start() {
     let (member, mut server) = Machine::created("");
     let printed = member.output("cluster invite --agent app --allow put=default,mail");
     let mut host = AppHost::start(&format!(
@@ -84,8 +84,7 @@ fn the_printed_invitation_makes_an_agent_fail_fast_at_every_later_start() {
 fn a_declared_agent_that_has_never_found_its_cluster_refuses_puts() {
     let machine = Machine::new();
     std::fs::write(machine.path("secret"), "9f3c1a7e5b2d48609e1f7c3a5d8b2e4f6a0c9d1b").unwrap();
-    let flags =
-        format!("--peers 127.0.0.1:{} --secret-file secret --fail-after 1s", machine.port + 90);
+    let flags = format!("--peers 127.0.0.1:{} --secret-file secret", machine.port + 90);
     let mut host =
         AppHost { agent: machine.start(&line(&machine, &flags), "puts are refused"), machine };
     host.client().expect(PUT, "DRAINING");
@@ -118,7 +117,7 @@ fn repeat_put(cluster: &mut Cluster, host: &AppHost, tube: &str, pause: Duration
 #[test]
 fn a_put_that_is_repeated_after_a_timeout_makes_one_job() {
     let mut cluster = cluster_of(3);
-    let host = AppHost::before(&cluster, "");
+    let host = AppHost::before(&cluster, "--fail-after off");
     repeat_put(&mut cluster, &host, "sent", Duration::ZERO);
     repeat_put(&mut cluster, &host, "late", Duration::from_secs(3));
 }
@@ -126,7 +125,7 @@ fn a_put_that_is_repeated_after_a_timeout_makes_one_job() {
 #[test]
 fn a_late_half_close_withdraws_a_single_put_but_not_a_batch() {
     let mut cluster = cluster_of(1);
-    let host = AppHost::before(&cluster, "");
+    let host = AppHost::before(&cluster, "--fail-after off");
     cluster.kill(0);
     sleep(Duration::from_millis(300));
     let (mut single, mut batch) = (host.client(), host.client());
@@ -178,4 +177,19 @@ fn an_agent_that_cannot_save_its_limit_serves_with_it() {
     server.kill();
     host.wait_for_log("disconnected from a member");
     host.client().expect(PUT, "DRAINING");
+}
+
+#[test]
+fn an_agent_that_has_joined_with_off_waits_at_every_later_start() {
+    let (member, mut server) = Machine::created("");
+    let token = member.invite("--agent app --allow put=*");
+    let mut host = AppHost::start(&format!("--foreground --join {token} --fail-after off"));
+    server.kill();
+    host.agent.end();
+    host.agent = host.machine.start(&line(&host.machine, ""), "ready, listening");
+    let mut client = host.client();
+    client.send(format!("{PUT}\r\n").as_bytes()).unwrap();
+    assert!(client.is_silent_for(Duration::from_secs(7)));
+    let _server = member.create("");
+    assert_eq!(client.reply_line().unwrap(), "INSERTED 1");
 }

@@ -68,18 +68,13 @@ fn permissions_fleets_and_rules_come_with_their_advice() {
 }
 
 #[test]
-fn an_agent_says_that_producers_will_wait() {
+fn an_agent_without_options_gives_no_advice() {
     let host = Machine::new();
-    for (flags, waits) in [("-V", true), ("--fail-after 5s", false), ("--fail-after off", false)] {
-        let line = format!(
-            "agent --members 127.0.0.1:{} --listen 127.0.0.1:{} {flags}",
-            host.port + 1,
-            host.port
-        );
-        let _agent = host.start(&line, "ready, listening");
-        assert_eq!(host.log().contains("producers will wait"), waits, "{}", host.log());
-        assert!(!host.log().contains("every host"), "{}", host.log());
-    }
+    let line =
+        format!("agent --members 127.0.0.1:{} --listen 127.0.0.1:{}", host.port + 1, host.port);
+    let _agent = host.start(&line, "ready, listening");
+    assert!(!host.log().contains("--fail-after"), "{}", host.log());
+    assert!(!host.log().contains("every host"), "{}", host.log());
 }
 
 #[test]

@@ -26,8 +26,7 @@ fn deploy(workload: &str) -> (Cluster, Site, String) {
     Framework::Laravel.set_tube(site.dir(), TUBE);
     site.add_fallback();
     let members = [0, 1, 2].map(|at| cluster.address(at).to_string()).join(",");
-    let agent =
-        format!("beanpole agent --members {members} --listen 127.0.0.1:{port} --fail-after 5s");
+    let agent = format!("beanpole agent --members {members} --listen 127.0.0.1:{port}");
     (cluster, site, agent)
 }
 

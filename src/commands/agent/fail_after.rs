@@ -16,8 +16,14 @@ const OFF: &str = "off";
 const SECONDS_MAX: u32 = 45;
 
 /// `None` if the agent waits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FailAfter(pub(super) Option<Duration>);
+
+impl Default for FailAfter {
+    fn default() -> Self {
+        Self(Some(Duration::from_secs(5)))
+    }
+}
 
 impl FailAfter {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -34,7 +40,9 @@ impl FailAfter {
         let path = dir.join(FILE);
         let saved = match read_small_file(&path, FILE_BYTES_MAX) {
             Ok(file) => Self::parse(String::from_utf8_lossy(&file.bytes).trim()),
-            Err(error) if error.kind() == ErrorKind::NotFound || !path.exists() => Ok(Self(None)),
+            Err(error) if error.kind() == ErrorKind::NotFound || !path.exists() => {
+                Ok(Self::default())
+            }
             Err(error) => Err(error.to_string()),
         };
         saved.map_err(|why| SetupError::Invalid(format!("{}: {why}", path.display())))

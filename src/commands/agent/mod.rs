@@ -12,11 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use futures_util::FutureExt;
 use sd_notify::NotifyState;
 
 use self::fail_after::FailAfter;
 use self::port::Port;
-use self::stopping::{ignore_user_signals, stop_requests};
+use self::stopping::stop_requests;
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
@@ -25,7 +26,6 @@ use super::replaced_profile::warn_if_replaced;
 use super::values::{TOKEN_HELP, seconds_up_to};
 use super::without_root::confirm_client;
 use crate::http::MetricsPort;
-use crate::signals::stop_signals;
 use crate::{logging, reload};
 use beanpole_agent::{Figures, Libraries};
 use beanpole_client::{Client, Options, OptionsError, Security};
@@ -42,11 +42,6 @@ use beanpole_system::task;
 use beanpole_tls::{FileError, Files, Tls};
 
 const LISTEN_DEFAULT: &str = "127.0.0.1:11300";
-const LEASE_SECONDS_DEFAULT: u64 = 10;
-const DRAIN_SECONDS_DEFAULT: u32 = 60;
-
-/// The longest drain, seconds.
-const DRAIN_SECONDS_MAX: u32 = 3600;
 
 /// The flags of an agent's manual set-up.
 const MANUAL: [&str; 6] =
@@ -64,18 +59,19 @@ pub(super) struct Arguments {
           value_parser = read_listened)]
     pub(super) listen: String,
 
-    /// Session timeout, from 1s to 60s
-    #[arg(long, value_name = "SECONDS", default_value_t = LEASE_SECONDS_DEFAULT, value_parser = seconds_up_to::<60>)]
-    pub(super) lease: u64,
+    /// Give this host's jobs to other workers once it has been cut off for this long, from 1s to 60s (default: each
+    /// job stays until its TTR ends)
+    #[arg(long, value_name = "SECONDS", value_parser = seconds_up_to::<60>)]
+    pub(super) lease: Option<u64>,
 
-    /// Refuse puts with DRAINING once no member has served for TIME, such as 5s. With `off`, clients wait. --join saves it
-    /// (default: the saved value, or off)
+    /// Refuse puts with DRAINING once no member has served for TIME. With `off`, clients wait. --join saves it
+    /// (default: the saved value, or 5s)
     #[arg(long, value_name = "TIME", value_parser = FailAfter::parse)]
     fail_after: Option<FailAfter>,
 
-    /// After SIGTERM, how long to wait for workers to finish their jobs, at most 1h
-    #[arg(long, value_name = "TIME", default_value_t = DRAIN_SECONDS_DEFAULT, value_parser = read_drain_timeout)]
-    drain_timeout: u32,
+    /// After SIGTERM, wait at most this long for workers to finish their jobs (default: until each job's time is up)
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
+    drain_timeout: Option<u32>,
 
     /// Serve metrics and health checks by HTTP at ADDR: HOST:PORT, or a port of 127.0.0.1 (default:
     /// BEANPOLE_METRICS, or off)
@@ -231,25 +227,7 @@ impl Arguments {
             (None, Source::Saved(dir) | Source::Token(dir, _)) => FailAfter::saved_in(dir)?,
             (flag, _) => flag.unwrap_or_default(),
         };
-        if self.fail_after.is_none() && fail_after.0.is_none() {
-            tracing::info!(target: "beanpole", "producers will wait during an outage: to refuse their puts instead, add --fail-after 5s");
-        }
-        // Clients must get their answers while the agent is still looking for its cluster. And systemd starts the
-        // workers when it is told that the port is open.
-        let is_early = fail_after.0.is_some() || std::env::var_os("NOTIFY_SOCKET").is_some();
-        let port = match inherited {
-            None if is_early => {
-                Some(Port::bind(&self.listen).map_err(|error| self.cannot_listen(error))?)
-            }
-            port => port,
-        };
-        if port.is_some() {
-            return self.launch(port, fail_after, self.profile(&source));
-        }
-        match block_on(self.profile_unless_stopped(&source))? {
-            Some(profile) => self.launch(None, fail_after, async { Ok(profile) }),
-            None => Ok(()),
-        }
+        self.launch(inherited, fail_after, &source)
     }
 
     /// Joins for the systemd unit, which it starts, or else for an agent that is running.
@@ -311,8 +289,8 @@ impl Arguments {
         // The unit would not get these flags.
         let has_flags = self.listen != LISTEN_DEFAULT
             || self.metrics.is_some()
-            || self.lease != LEASE_SECONDS_DEFAULT
-            || self.drain_timeout != DRAIN_SECONDS_DEFAULT
+            || self.lease.is_some()
+            || self.drain_timeout.is_some()
             || self.log_format.is_some()
             || self.verbose;
         // systemd sets the variable for the unit's own process.
@@ -368,46 +346,31 @@ impl Arguments {
         }))
     }
 
-    /// The first process of a container ignores the signals that it does not handle, and a declared agent can wait long.
-    async fn profile_unless_stopped(
-        &self,
-        source: &Source,
-    ) -> Result<Option<Option<Profile>>, AgentError> {
-        ignore_user_signals().map_err(cannot_handle_signals)?;
-        if !matches!(source, Source::Declared(..)) {
-            return Ok(Some(self.profile(source).await?));
-        }
-        let mut signals = stop_signals().map_err(cannot_handle_signals)?;
-        tokio::select! {
-            biased;
-            () = signals.next() => Ok(None),
-            profile = self.profile(source) => Ok(Some(profile?)),
-        }
-    }
-
-    /// Serves client libraries until a signal, on `port` if that is open already. It connects to the cluster when
-    /// `profile` completes.
+    /// Serves client libraries until a signal, on `port` if it has inherited one. The port opens before the agent looks for
+    /// its cluster, so that producers get their answers meanwhile, and systemd can start the workers.
     fn launch(
         &self,
         port: Option<Port>,
         fail_after: FailAfter,
-        profile: impl Future<Output = Result<Option<Profile>, SetupError>>,
+        source: &Source,
     ) -> Result<(), AgentError> {
         let metrics = self.metrics_address()?;
         open_files::raise_limit();
         let runtime = task::runtime()
             .map_err(|source| AgentError::System { what: "start the runtime", source })?;
         task::block_on(&runtime, async {
-            let (drain, stop) = stop_requests(self.parent.is_none().then_some(self.drain_timeout))
-                .map_err(cannot_handle_signals)?;
+            let (drain, stop) =
+                stop_requests(self.parent.is_none()).map_err(cannot_handle_signals)?;
+            let limit = self.drain_timeout.map(|it| Duration::from_secs(it.into()));
+            let drain = drain.map(move |()| limit).boxed();
             let port = port.map_or_else(|| Port::bind(&self.listen), Ok);
             let (listener, address) =
                 port.and_then(Port::into_listener).map_err(|error| self.cannot_listen(error))?;
             if address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback()) {
                 tracing::warn!(target: "beanpole", "every host that can reach {address} has this agent's permissions, without TLS or a password");
             }
-            let options = Options { lease: Duration::from_secs(self.lease), ..Options::default() };
-            let client = Client::for_proxy(options, fail_after.0)?;
+            let lease = self.lease.map_or(Options::default().lease, Duration::from_secs);
+            let client = Client::for_proxy(Options { lease, ..Options::default() }, fail_after.0)?;
             let libraries = Arc::new(Libraries::default());
             let status = format!("Applications connect to {address}.");
             drop(sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]));
@@ -419,7 +382,7 @@ impl Arguments {
                 stop,
             );
             let connected = async {
-                let profile = profile.await?;
+                let profile = self.profile(source).await?;
                 let _follower = profile.as_ref().and_then(Profile::announce_follower);
                 let members = self.connect((&client, libraries), profile, metrics).await?;
                 tracing::info!(target: "beanpole", members, "ready, listening on {address}");
@@ -494,11 +457,4 @@ impl Arguments {
 
 fn cannot_handle_signals(source: io::Error) -> AgentError {
     AgentError::System { what: "install signal handlers", source }
-}
-
-fn read_drain_timeout(text: &str) -> Result<u32, String> {
-    let seconds = parse_seconds(text).map_err(|error| error.to_string())?;
-    (seconds <= DRAIN_SECONDS_MAX)
-        .then_some(seconds)
-        .ok_or_else(|| "expected a duration from 0s to 1h".to_owned())
 }

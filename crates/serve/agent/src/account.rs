@@ -9,12 +9,11 @@ use super::agent::{Agent, Phase, SHORT_CONNECTION_MAX};
 use super::holdings::Holdings;
 use super::refusals::{Circumstances, Reason, command_name};
 use super::replies::{Answered, reserves};
-use beanpole_client::Session;
 use beanpole_system::clock::since_boot;
 
 pub(super) struct Account<'a> {
     agent: &'a Agent,
-    pub(super) holdings: Holdings,
+    holdings: &'a Holdings,
     pub(super) used: TubeName,
     /// The library uses idempotency keys, which make its repetitions safe.
     pub(super) has_keys: bool,
@@ -27,10 +26,10 @@ pub(super) struct Account<'a> {
 }
 
 impl<'a> Account<'a> {
-    pub(super) fn new(agent: &'a Agent, connected_at: Duration) -> Self {
+    pub(super) fn new(agent: &'a Agent, holdings: &'a Holdings, connected_at: Duration) -> Self {
         Self {
             agent,
-            holdings: Holdings::default(),
+            holdings,
             used: TubeName::default_tube(),
             has_keys: false,
             has_put: false,
@@ -41,8 +40,8 @@ impl<'a> Account<'a> {
     }
 
     /// Records a command that has arrived.
-    pub(super) fn note_command(&mut self, command: &Command, session: &Session) {
-        self.holdings.note_command(command, || session.held_jobs());
+    pub(super) fn note_command(&mut self, command: &Command) {
+        self.has_keys |= matches!(command, Command::Key(_));
         if reserves(command) {
             self.has_reserved = true;
             self.busy_until = Duration::ZERO;
@@ -56,17 +55,15 @@ impl<'a> Account<'a> {
         let is = |word: &str| reply.starts_with(word.as_bytes());
         match command {
             Command::Use(tube) if is("USING ") => self.used = tube,
-            Command::Touch(_) if is("TOUCHED") => self.holdings.note_touched(since_boot()),
-            Command::Key(_) => self.has_keys = true,
+            Command::Touch(job) if is("TOUCHED") => self.holdings.note_renewed(job),
             Command::Put { .. } => self.has_put = true,
             Command::Delete(_) | Command::Release { .. } | Command::Bury { .. } => {
                 // Laravel deletes a failed job before it calls the handlers, which may dispatch.
                 self.busy_until = since_boot() + SHORT_CONNECTION_MAX;
             }
             _ if let Some(job) = ReplyDecoder::reserved_job(&reply) => {
-                self.holdings.note_reserved(job, since_boot());
+                self.holdings.note_renewed(job)
             }
-            _ if reserves(&command) => self.holdings.note_wait_ended(since_boot()),
             _ => {}
         }
         reply

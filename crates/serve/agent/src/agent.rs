@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use super::abandoned::AbandonedPuts;
 use super::figures::Libraries;
 use super::refusal_log::RefusalLog;
+use super::thaws::Thaws;
 use beanpole_client::Client;
 use beanpole_system::receipts::Resets;
 
@@ -22,6 +23,7 @@ pub(super) struct Agent {
     pub(super) resets: Resets,
     pub(super) abandoned: AbandonedPuts,
     pub(super) refusal_log: RefusalLog,
+    pub(super) thaws: Thaws,
     pub(super) phase: watch::Sender<Phase>,
     /// The connections that hold jobs, or may be about to get one.
     pub(super) holders: Census,
@@ -55,6 +57,7 @@ impl Agent {
             resets: Resets::default(),
             abandoned: AbandonedPuts::default(),
             refusal_log: RefusalLog::default(),
+            thaws: Thaws::default(),
             phase: watch::Sender::new(Phase::Serving),
             holders: Census::default(),
             unfinished: Census::default(),

@@ -13,8 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::account::Account;
 use super::agent::{Agent, Mark, Phase, SHORT_CONNECTION_MAX};
-use super::holdings::{Standing, Step};
-use super::job_checks::JobChecks;
+use super::holdings::{CANCEL_MAX, Holdings, watch_host};
 use super::library::Library;
 use super::peer::Peer;
 use super::replies::{Replies, Source, reserves};
@@ -23,13 +22,14 @@ use beanpole_system::clock::since_boot;
 use beanpole_system::net::{READ_BYTES_MAX, Socket};
 
 const OUT_OF_MEMORY: Bytes = Bytes::from_static(b"OUT_OF_MEMORY\r\n");
+const DRAINING: Bytes = Bytes::from_static(b"DRAINING\r\n");
 const INTERNAL_ERROR: Bytes = Bytes::from_static(b"INTERNAL_ERROR\r\n");
 
 /// The first bytes of each reply with a list of tubes.
 const LIST_BEGINS: &[u8] = b"OK ";
 
-/// How long a drain waits for a member to end a reserve. That takes longer only in an outage.
-const CANCEL_MAX: Duration = Duration::from_secs(5);
+/// How long a drain withholds one reserve of a worker that holds jobs. It may be collecting a batch, which will never be full.
+const PROMPT_AFTER: Duration = Duration::from_secs(3);
 
 /// How often an agent that stops checks whether a session waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -92,22 +92,26 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
             return end;
         }
     };
+    let holdings = Holdings::default();
     let mut connection = Connection {
         agent,
         session: &session,
         decoder: CommandDecoder::new(JOB_SIZE_MAX),
         library,
-        account: Account::new(agent, arrival.at),
+        account: Account::new(agent, &holdings, arrival.at),
         arrival,
-        holder: Mark::default(),
-        drain: None,
+        holdings: &holdings,
+        is_draining: false,
+        prompt_at: None,
         replies: Replies::new(),
         unaccepted: None,
     };
-    let (Ok(end) | Err(end)) = connection.serve().await;
-    if matches!(end, End::Socket(_)) {
-        connection.complete_changes().await;
-    }
+    let end = tokio::select! {
+        biased;
+        end = connection.serve_to_end() => end,
+        never = holdings.follow_drain(agent, &session) => match never {},
+        never = watch_host(socket, &session) => match never {},
+    };
     connection.report_unreceived(&end);
     // Otherwise the member would take the drain's cancellation for a worker that has left, whose jobs have failed.
     if matches!(end, End::Stopped)
@@ -118,6 +122,7 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
     }
     let has_lost_worker = matches!(end, End::Session(_)) && connection.account.has_reserved;
     drop(connection);
+    drop(holdings);
     match end {
         End::Stopped => session.hand_back().await,
         _ => session.close().await,
@@ -159,10 +164,11 @@ struct Connection<'a> {
     library: Library<'a>,
     account: Account<'a>,
     arrival: Arrival,
-    /// Whether a drain waits for its jobs.
-    holder: Mark,
-    /// Present once it has noticed a drain.
-    drain: Option<Box<JobChecks>>,
+    holdings: &'a Holdings,
+    /// It has noticed a drain.
+    is_draining: bool,
+    /// The boot time at which the drain ends its withheld reserve.
+    prompt_at: Option<Duration>,
     replies: Replies,
     /// The decoded command that waits for the session. If the connection fails meanwhile, no later one may overtake it.
     unaccepted: Option<Request>,
@@ -180,6 +186,14 @@ enum Accepted {
 }
 
 impl Connection<'_> {
+    async fn serve_to_end(&mut self) -> End {
+        let (Ok(end) | Err(end)) = self.serve().await;
+        if matches!(end, End::Socket(_)) {
+            self.complete_changes().await;
+        }
+        end
+    }
+
     async fn serve(&mut self) -> Result<End, End> {
         loop {
             if self.follow_phase() == Phase::Stopping {
@@ -202,7 +216,7 @@ impl Connection<'_> {
 
     /// Waits for input, a reply, or the progress of a stop. Returns the reply, if it was one.
     async fn next_event(&mut self) -> Result<Option<Bytes>, End> {
-        if self.drain.is_some() {
+        if self.is_draining {
             // Boxed, so that its timers take no memory in the usual case.
             return Box::pin(self.next_event_of_drain()).await;
         }
@@ -220,8 +234,7 @@ impl Connection<'_> {
 
     async fn next_event_of_drain(&mut self) -> Result<Option<Bytes>, End> {
         let look_again_in = self.review_drain();
-        let Self { agent, session, library, account, arrival, replies, drain, .. } = self;
-        let checks = drain.as_mut().expect("the drain was noticed");
+        let Self { agent, session, library, account, arrival, replies, holdings, .. } = self;
         tokio::select! {
             biased;
             answered = replies.next() => {
@@ -231,11 +244,7 @@ impl Connection<'_> {
             }
             more = library.more(Some(session)) => more?,
             _ = arrival.phase.changed() => {}
-            standing = checks.next(session, &account.holdings), if account.holdings.needs_checks() => {
-                if standing? == Standing::Due {
-                    replies.warn_of_deadline();
-                }
-            }
+            () = holdings.changed.notified() => {}
             end = session.ended() => return Err(End::Session(end.into())),
             () = sleep(look_again_in.unwrap_or_default()), if look_again_in.is_some() => {}
         }
@@ -251,19 +260,12 @@ impl Connection<'_> {
         if self.library.is_ending || has_next_command {
             self.replies.end_wait(true);
         }
-        let mut undecided_for = None;
-        if holds_jobs && self.replies.is_withholding() {
-            match self.account.holdings.follow_wait(now) {
-                Step::Prompt => self.replies.prompt(),
-                Step::DecideAgainIn(time) => undecided_for = Some(time),
-                Step::GiveUp => tracing::warn!(
-                    target: "beanpole",
-                    peer = %self.arrival.peer,
-                    jobs = self.logged_jobs(),
-                    "not waiting for a worker that only asks for more jobs. If it is still running these, they can run twice"
-                ),
-                Step::Withhold => {}
-            }
+        let holder_waits = holds_jobs && self.replies.is_withholding();
+        self.prompt_at = holder_waits.then(|| self.prompt_at.unwrap_or(now + PROMPT_AFTER));
+        if holder_waits && self.holdings.take_warning(self.session) {
+            self.replies.warn_of_deadline();
+        } else if self.prompt_at.take_if(|at| now >= *at).is_some() {
+            self.replies.prompt();
         }
         let time_until = |end: Duration| end.checked_sub(now).filter(|it| !it.is_zero());
         let busy_for = time_until(self.account.busy_until).filter(|_| !self.replies.has_reserve());
@@ -273,25 +275,19 @@ impl Connection<'_> {
         self.count_as_holder(cancelling_for.is_some());
         let is_unfinished = busy_for.is_some() || !self.decoder.is_idle();
         self.agent.unfinished.set(&mut self.arrival.unfinished, is_unfinished);
-        let given_up_for = self.account.holdings.given_up_until().and_then(time_until);
-        [undecided_for, given_up_for, busy_for, cancelling_for].into_iter().flatten().min()
+        [self.prompt_at.and_then(time_until), busy_for, cancelling_for].into_iter().flatten().min()
     }
 
-    fn count_as_holder(&mut self, may_get_job: bool) {
-        let has_work = || {
-            self.session.holds_jobs()
-                && !self.account.holdings.has_given_up(since_boot())
-                && !planted::is(Bug::DrainEndsEarly)
-        };
-        let counts = may_get_job || has_work();
-        self.agent.holders.set(&mut self.holder, counts);
+    fn count_as_holder(&self, may_get_job: bool) {
+        let has_work = || self.session.holds_jobs() && !planted::is(Bug::DrainEndsEarly);
+        self.holdings.set_holder(self.agent, may_get_job || has_work());
     }
 
     /// Returns the agent's phase. At the start of a drain, ends the reserves that wait at a member.
     fn follow_phase(&mut self) -> Phase {
         let phase = *self.arrival.phase.borrow_and_update();
-        if phase == Phase::Draining && self.drain.is_none() {
-            self.drain = Some(Box::default());
+        if phase == Phase::Draining && !self.is_draining {
+            self.is_draining = true;
             if self.replies.may_bring_job() {
                 self.replies.cancelled_at = Some(since_boot());
                 self.session.end_input();
@@ -312,7 +308,7 @@ impl Connection<'_> {
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
     /// that a member has postponed. A library may send `use` and `put`, and close without reading.
     async fn complete_changes(&mut self) {
-        if !self.replies.has_reserve() {
+        if !self.replies.has_reserve() && !self.has_left_during_freeze() {
             self.accept_rest().await;
         }
         for _ in 0..self.replies.count_until_last_change() {
@@ -383,25 +379,36 @@ impl Connection<'_> {
 
     /// Notes a command. Returns the source of its reply, unless that is the session.
     async fn own_reply(&mut self, command: &Command) -> Result<Option<Source>, End> {
-        self.account.note_command(command, self.session);
-        match (command, &mut self.drain) {
+        self.account.note_command(command);
+        match (command, self.is_draining) {
+            (Command::Put { .. }, _) if self.has_left_during_freeze() => {
+                self.account.has_withdrawn_put = true;
+                Ok(Some(Source::Known(DRAINING)))
+            }
             (Command::Put { .. }, _) if !self.account.has_put => {
                 let original = self.reply_to_original(command).await?;
                 self.withdraw_abandoned_put(Some(command));
                 Ok(original.map(Source::Known))
             }
             _ if !reserves(command) => Ok(None),
-            (_, None) => {
+            (_, false) => {
                 self.count_as_holder(true);
                 Ok(None)
             }
             // It never waits, and `NOT_FOUND` would be untrue.
-            (Command::ReserveJob(_), Some(_)) => Ok(Some(Source::Known(OUT_OF_MEMORY))),
-            (_, Some(checks)) => {
-                Box::pin(checks.pass_on_reserve(self.session)).await?;
+            (Command::ReserveJob(_), true) => Ok(Some(Source::Known(OUT_OF_MEMORY))),
+            (_, true) => {
+                Box::pin(self.holdings.pass_on_reserve(self.session)).await?;
                 Ok(Some(Source::Withheld))
             }
         }
+    }
+
+    /// Whether the library may have repeated its keyed puts elsewhere, so long ago that their keys are forgotten.
+    fn has_left_during_freeze(&self) -> bool {
+        self.account.has_keys
+            && self.agent.thaws.may_have_delayed(self.library.heard_at)
+            && (self.library.is_ending || self.library.socket.has_input_ended())
     }
 
     /// Keeps a put from being sent if its library has stopped waiting for it, and returns whether it has. `next` is a
@@ -464,7 +471,7 @@ impl Connection<'_> {
             replies = more.freeze();
         }
         // A library that has stopped reading blocks the write, and must not hold up a drain without a job.
-        if self.holder.counts() {
+        if self.holdings.is_holder() {
             self.count_as_holder(self.replies.may_bring_job());
         }
         Ok(self.library.write(&replies).await?)
@@ -523,7 +530,7 @@ impl Connection<'_> {
         loop {
             self.replies.end_wait(false);
             // After a drain, no job may be handed out.
-            if self.drain.is_some()
+            if self.is_draining
                 && self.replies.may_bring_job()
                 && self.replies.first().is_some_and(reserves)
             {
@@ -533,7 +540,7 @@ impl Connection<'_> {
                 self.library.write(&reply).await?;
                 continue;
             }
-            let is_withheld = self.drain.is_some() && self.replies.first().is_some_and(reserves);
+            let is_withheld = self.is_draining && self.replies.first().is_some_and(reserves);
             if self.replies.is_empty() || self.session.waits() || is_withheld {
                 return Ok(());
             }

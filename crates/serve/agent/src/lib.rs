@@ -5,7 +5,7 @@
 //! nothing: if it crashes, its sessions end when their leases expire.
 //!
 //! `listener` accepts connections and leads through the phases of a stop. `connection` serves one of them through its
-//! `library`, and keeps its unanswered commands in `replies`. `holdings` decides how long a drain waits for its jobs.
+//! `library`, and keeps its unanswered commands in `replies`. `holdings` follows its jobs, for a drain and for `overrun`.
 //! `refusals` explains the replies that libraries hide, and `figures` are for the metrics port.
 
 mod abandoned;
@@ -14,13 +14,13 @@ mod agent;
 mod connection;
 mod figures;
 mod holdings;
-mod job_checks;
 mod library;
 mod listener;
 mod peer;
 mod refusal_log;
 mod refusals;
 mod replies;
+mod thaws;
 
 pub use figures::{Figures, Libraries};
 pub use listener::serve;

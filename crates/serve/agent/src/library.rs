@@ -33,7 +33,7 @@ pub(super) struct Library<'a> {
     /// All input is read.
     pub(super) has_ended: bool,
     /// When input last arrived.
-    heard_at: Duration,
+    pub(super) heard_at: Duration,
     pub(super) receipts: Receipts,
 }
 

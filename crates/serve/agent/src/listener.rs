@@ -36,15 +36,15 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
-/// It also stops after a drain, which begins when `drain` completes with its time limit.
+/// It also stops after a drain, which begins when `drain` completes with its time limit, if it has one.
 ///
-/// A draining agent hands out no jobs, and serves all other commands until no job is reserved. Then it accepts no more
+/// A draining agent hands out no jobs, and serves all other commands until no worker holds a job. Then it accepts no more
 /// connections, and gives the newest a moment to finish.
 pub fn serve<'a>(
     listener: Listener,
     client: Client,
     libraries: Arc<Libraries>,
-    drain: BoxFuture<'a, Duration>,
+    drain: BoxFuture<'a, Option<Duration>>,
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, ()> {
     let (agent, slots) =
@@ -55,6 +55,7 @@ pub fn serve<'a>(
             biased;
             () = stop => {}
             () = port.serve_and_drain(listener, drain) => {}
+            never = port.agent.thaws.watch() => match never {},
         }
         port.stop().await;
     })
@@ -66,22 +67,20 @@ struct Port {
 }
 
 impl Port {
-    async fn serve_and_drain(&self, listener: Listener, drain: BoxFuture<'_, Duration>) {
+    async fn serve_and_drain(&self, listener: Listener, drain: BoxFuture<'_, Option<Duration>>) {
         let limit = self.accept_until(&listener, drain).await;
         let Agent { phase, holders, unfinished, .. } = &*self.agent;
-        tracing::info!(target: "beanpole", "draining: waiting up to {limit:?} for reserved jobs, or for a second signal");
+        let bound = limit.map(|it| format!(" up to {it:?}")).unwrap_or_default();
+        tracing::info!(target: "beanpole", "draining: waiting{bound} for reserved jobs, or for a second signal");
         phase.send_replace(Phase::Draining);
         // Even with a limit of zero, connections need a moment to report that they hold nothing.
-        let deadline = since_boot() + limit.max(DRAIN_MIN);
-        let left = || deadline.saturating_sub(since_boot());
-        while self
-            .accept_until(&listener, timeout(left().min(LOG_INTERVAL), holders.until_none()))
-            .await
-            .is_err()
-        {
+        let deadline = limit.map(|it| since_boot() + it.max(DRAIN_MIN));
+        let left = || deadline.map(|it| it.saturating_sub(since_boot()));
+        let pause = || left().map_or(LOG_INTERVAL, |it| it.min(LOG_INTERVAL));
+        while self.accept_until(&listener, timeout(pause(), holders.until_none())).await.is_err() {
             let workers = holders.count();
-            if left().is_zero() {
-                tracing::warn!(target: "beanpole", workers, "the drain has timed out, so reserved jobs go to other workers: raise --drain-timeout");
+            if pause().is_zero() {
+                tracing::warn!(target: "beanpole", workers, "the drain has timed out, so reserved jobs go to other workers: raise or remove --drain-timeout");
                 break;
             }
             let cause = if self.agent.client.is_served() {
@@ -89,7 +88,7 @@ impl Port {
             } else {
                 ": no member answers, so no job can be finished"
             };
-            tracing::info!(target: "beanpole", workers, seconds_left = left().as_secs(), "still draining{cause}");
+            tracing::info!(target: "beanpole", workers, seconds_left = left().map(|it| it.as_secs()), "still draining{cause}");
         }
         // New connections wait for the next process if a supervisor keeps the socket, and are refused otherwise.
         drop(listener);
@@ -99,7 +98,7 @@ impl Port {
     async fn stop(&self) {
         tracing::info!(target: "beanpole", "ending");
         self.agent.phase.send_replace(Phase::Stopping);
-        // Sessions that take longer to close end when their leases expire.
+        // The cluster ends the sessions that take longer to close, as it does after a crash.
         let limit = if self.agent.client.is_failing_fast() { STOP_IN_OUTAGE_MAX } else { STOP_MAX };
         let all = u32::try_from(CONNECTIONS_MAX).expect("CONNECTIONS_MAX fits into 32 bits");
         drop(timeout(limit, self.slots.acquire_many(all)).await);
