@@ -1,4 +1,4 @@
-//! Two outages in which the application's database was slow, replayed through an agent while the leader is killed.
+//! Outages in which the application's database was slow, replayed through an agent while the leader is killed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +19,82 @@ struct Run {
     started: Instant,
     ended: Instant,
     is_deleted: bool,
+}
+
+/// A pool of four workers. Its loud shops have backlogs of jobs that take 1 to 3 s, and its quiet one has jobs of 50 ms.
+struct Sale {
+    pool: &'static str,
+    loud: u64,
+    /// Of the first loud shop.
+    weight: u64,
+    /// Between the puts of the quiet shop, which then needs just under half of its share.
+    interval_millis: u64,
+    has_hung_job: bool,
+}
+
+const SALES: [Sale; 6] = [
+    Sale { pool: "four", loud: 4, weight: 1, interval_millis: 130, has_hung_job: false },
+    Sale { pool: "eight", loud: 8, weight: 1, interval_millis: 230, has_hung_job: false },
+    Sale { pool: "fifty", loud: 50, weight: 1, interval_millis: 1300, has_hung_job: false },
+    Sale { pool: "hung", loud: 3, weight: 1, interval_millis: 140, has_hung_job: true },
+    Sale { pool: "weights", loud: 8, weight: 3, interval_millis: 280, has_hung_job: false },
+    // This quiet shop needs two thirds of its share.
+    Sale { pool: "busy", loud: 4, weight: 1, interval_millis: 100, has_hung_job: false },
+];
+
+/// Long enough for each loud shop to have had a turn.
+const SALE_WARM_UP: Duration = Duration::from_secs(30);
+const SALE_LENGTH: Duration = Duration::from_secs(100);
+
+impl Sale {
+    fn check(&self, agent: &Agent) {
+        let Self { pool, loud, weight, .. } = *self;
+        let mut quiet = producer(agent, &format!("{pool}.quiet"));
+        let mut stuck = agent.client();
+        if self.has_hung_job {
+            put(&mut quiet, 3600, 0);
+            stuck.expect(&format!("watch {pool}"), "WATCHING 2");
+            stuck.expect_prefix("reserve", "RESERVED");
+        }
+        let shops = self.fill(agent);
+        let mut put_at = BTreeMap::new();
+        let runs = with_workers(agent, pool, 4 - usize::from(self.has_hung_job), || {
+            let (began, interval) = (now() + SALE_WARM_UP, self.interval_millis);
+            for millis in (0..SALE_LENGTH.as_millis() as u64).step_by(interval as usize) {
+                sleep((began + Duration::from_millis(millis)).saturating_duration_since(now()));
+                let at = now();
+                put_at.insert(put(&mut quiet, 60, 50), at);
+            }
+            sleep(Duration::from_secs(8));
+        });
+        let mut waits: Vec<_> =
+            runs.iter().filter_map(|run| Some(run.started - *put_at.get(&run.job)?)).collect();
+        waits.sort_unstable();
+        assert_eq!(waits.len(), put_at.len(), "{pool}: the quiet shop has a backlog");
+        let [median, p99, longest] = [50, 99, 100].map(|it| waits[(waits.len() - 1) * it / 100]);
+        println!("| {pool} | {} jobs | {median:.2?} | {p99:.2?} | {longest:.2?} |", waits.len());
+        assert!(median < Duration::from_millis(1500), "{pool}");
+        let time = |is_first: bool| -> Duration {
+            let own = runs
+                .iter()
+                .filter(|it| shops.get(&it.job).is_some_and(|it| (*it == 0) == is_first));
+            own.map(|run| run.ended - run.started).sum()
+        };
+        let ratio = time(true).div_duration_f64(time(false)) * (loud - 1) as f64 / weight as f64;
+        assert!((0.7..1.3).contains(&ratio), "{pool}: the first shop has {ratio:.2} of its share");
+    }
+
+    /// Gives each loud shop more jobs than it can run, and returns the shop of each job.
+    fn fill(&self, agent: &Agent) -> BTreeMap<u64, u64> {
+        let (mut random, mut shops) = (Random::new(self.loud), BTreeMap::new());
+        for shop in 0..self.loud {
+            let mut producer = producer(agent, &format!("{}.{shop}", self.pool));
+            for _ in 0..500 * if shop == 0 { self.weight } else { 1 } / self.loud {
+                shops.insert(put(&mut producer, 60, random.within(1_000..3_000)), shop);
+            }
+        }
+        shops
+    }
 }
 
 #[test]
@@ -68,7 +144,6 @@ fn the_slow_jobs_of_one_customer_do_not_delay_a_quiet_one() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
     set(&cluster, "orders.*", &["pool=orders"]);
-    set_if_known(&cluster, "orders", "share=workers");
     let agent = agent_before(&cluster);
     let (mut flood, mut quiet) =
         (producer(&agent, "orders.flood"), producer(&agent, "orders.quiet"));
@@ -98,6 +173,26 @@ fn the_slow_jobs_of_one_customer_do_not_delay_a_quiet_one() {
     assert!(median < Duration::from_millis(500));
     assert_eq!(served, put_at.len());
     assert!(slow >= 100, "only {slow} slow jobs have run");
+}
+
+#[test]
+#[ignore = "long: .ci/run overload"]
+fn a_quiet_shop_keeps_up_during_a_sale_with_more_loud_shops_than_workers() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    for Sale { pool, weight, .. } in SALES {
+        set(&cluster, &format!("{pool}.*"), &[&format!("pool={pool}")]);
+        set(&cluster, &format!("{pool}.0"), &[&format!("weight={weight}")]);
+    }
+    let agent = agent_before(&cluster);
+    thread::scope(|scope| {
+        for sale in &SALES {
+            scope.spawn(|| sale.check(&agent));
+        }
+        sleep(SALE_WARM_UP + SALE_LENGTH / 4);
+        let leader = cluster.leader();
+        cluster.kill(leader);
+    });
 }
 
 #[test]

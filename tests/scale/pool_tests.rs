@@ -73,11 +73,12 @@ fn a_pool_of_many_tubes_costs_little_more_than_one_tube() {
 
 #[test]
 #[ignore = "long: .ci/run pools"]
-fn overrun_and_share_add_at_most_a_tenth_to_the_cost_of_a_pool() {
+fn overrun_and_shares_of_time_add_at_most_a_tenth_to_the_cost_of_a_pool() {
     let _alone = alone();
     let steps = number_from_environment("BEANPOLE_JOBS").unwrap_or(400_000) / STEP_WORKER_JOBS;
     let mut backlogs = [5000; 2].map(|tubes| Backlog::new(steps * STEP_WORKER_JOBS, tubes, 1024));
-    set(backlogs[1].dir.path(), "shop", "share=workers");
+    // This pool runs the code that was the default before level 7.
+    set(backlogs[0].dir.path(), "shop", "share=deliveries");
     set(backlogs[1].dir.path(), "shop.*", "overrun=10m");
     // Deletes count too, because each of them moves a tube in the line.
     let cpu = |backlog: &Backlog| measure::process(backlog.server.pid()).cpu;
@@ -90,7 +91,7 @@ fn overrun_and_share_add_at_most_a_tenth_to_the_cost_of_a_pool() {
     let commands = (2 * steps * STEP_WORKER_JOBS) as f64;
     let [without, with] =
         [0, 1].map(|at| (cpu(&backlogs[at]) - before[at]).as_secs_f64() * 1e6 / commands);
-    println!("µs per command: {without:.1} without the rules, {with:.1} with them");
+    println!("| µs per command | {without:.1} by deliveries | {with:.1} by time, with overrun |");
     assert!(with <= 1.1 * without);
 }
 

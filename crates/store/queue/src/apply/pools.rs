@@ -8,8 +8,9 @@ use beanpole_protocol::admin::TRASH_PREFIX;
 use beanpole_protocol::{Share, TubeName, TubeRules};
 
 use crate::ids::TubeId;
+use crate::level::Level;
 use crate::ops::work_scope::WorkScope;
-use crate::state::{Order, PersistedPool, Place, Pool, Queue};
+use crate::state::{Order, PersistedPool, Place, Pool, Queue, Sharing};
 
 impl Queue {
     /// Opens the pools that rules name, even at the tube limit. Those in `saved` continue from there.
@@ -44,7 +45,12 @@ impl Queue {
         }
     }
 
-    pub(super) fn begin_sharing_time(&mut self) {}
+    /// Reorders all pools for the new level. Jobs that are reserved already are not charged.
+    pub(super) fn begin_sharing_time(&mut self) {
+        for own in self.shaped.pools.keys().copied().collect::<Vec<_>>() {
+            self.follow_share(own);
+        }
+    }
 
     fn pool_names(&self) -> BTreeSet<TubeName> {
         self.rules_in_use().filter_map(TubeRules::pool).cloned().collect()
@@ -68,17 +74,21 @@ impl Queue {
         }
     }
 
-    /// Reorders the line if this is a pool's own tube, and its rule `share` has changed.
+    /// Reorders the line if this is a pool's own tube, and what it shares has changed.
     pub(super) fn follow_share(&mut self, own: TubeId) {
         let share = self.tube(own).rules.as_ref().and_then(|rules| rules.share());
-        let shares_workers = share == Some(&Share::Workers);
+        let sharing = match (share, self.level >= Level::TIME_SHARES) {
+            (Some(Share::Deliveries), _) | (None, false) => Sharing::Deliveries,
+            (Some(Share::Workers), false) => Sharing::Load,
+            (_, true) => Sharing::Time,
+        };
         let Some(pool) = self.shaped.pools.get_mut(&own) else { return };
-        if std::mem::replace(&mut pool.shares_workers, shares_workers) == shares_workers {
+        if std::mem::replace(&mut pool.sharing, sharing) == sharing {
             return;
         }
         let line = self.shaped.pools[&own].line.tubes();
-        let loaded: Vec<_> = line.filter(|id| self.tube(*id).reserved > 0).collect();
-        for id in loaded {
+        let moves = |id: &TubeId| self.level >= Level::TIME_SHARES || self.tube(*id).reserved > 0;
+        for id in line.filter(moves).collect::<Vec<_>>() {
             self.look_at_tube(id);
         }
     }

@@ -62,8 +62,11 @@ impl Queue {
         // A tube's dedicated workers take nothing from the others.
         if let Some(own) = pool.filter(|own| self.session(session).persisted.watched.contains(own))
         {
+            let sequence = self.next_reservation();
             let tube = self.tubes.change(&id).expect("a job's tube exists");
-            self.shaped.pool_mut(own).charge(tube);
+            let pool = self.shaped.pool_mut(own);
+            pool.charge(tube);
+            pool.begin_run(tube, sequence, self.clock);
         }
         for id in std::iter::once(id).chain(pool.filter(|own| *own != id)) {
             let tube = self.tube(id);

@@ -12,6 +12,7 @@ use crate::level::Level;
 use crate::planted::is_left_out;
 use crate::state::{
     Body, Checkpoint, ColdShelves, Header, Job, Kept, Lengths, Queue, Record, Recorded, Tube,
+    VirtualClock,
 };
 
 /// An upper estimate for the record of a session, a tube or a key, in bytes.
@@ -61,7 +62,7 @@ impl Queue {
     }
 
     /// Appends at most `records_max` records of the frozen state to `out`, at a cost proportional
-    /// to that number. The two records of a shaped tube count as one. Returns true when the checkpoint is complete.
+    /// to that number. The records of a shaped tube count as one. Returns true when the checkpoint is complete.
     ///
     /// # Panics
     ///
@@ -136,8 +137,8 @@ impl Queue {
         let header = Record::Header(Box::new(header));
         let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.persisted));
         let tubes = self.tubes.iter().flat_map(|(id, tube)| {
-            let (persisted, _, shaping) = tube.persisted();
-            tube_records(*id, (persisted, ColdShelves::default(), shaping))
+            let (persisted, _, shaping, account) = tube.persisted();
+            tube_records(*id, (persisted, ColdShelves::default(), shaping, account))
         });
         let sessions = self
             .sessions
@@ -191,6 +192,8 @@ impl Queue {
         let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
         let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
         let pools = self.shaped.pools.iter().map(|(id, pool)| Record::Pool(*id, pool.persisted));
+        let clocks = self.shaped.pools.iter().filter(|(_, it)| it.clock != VirtualClock::default());
+        let pools = pools.chain(clocks.map(|(id, pool)| Record::PoolClock(*id, pool.clock)));
         let cut = self.overrun_cut.map(Record::OverrunCut);
         rules.chain(pools).chain(cut).chain(credentials.map(Record::Credentials))
     }
@@ -221,8 +224,9 @@ impl Queue {
 
 fn tube_records(
     id: TubeId,
-    (persisted, cold, shaping): <Tube as Recorded>::Persisted,
+    (persisted, cold, shaping, account): <Tube as Recorded>::Persisted,
 ) -> impl Iterator<Item = Record> {
     let shaping = shaping.map(|shaping| Record::Shaping(id, shaping));
-    std::iter::once(Record::Tube(id, persisted, cold)).chain(shaping)
+    let account = account.map(|account| Record::Account(id, account));
+    std::iter::once(Record::Tube(id, persisted, cold)).chain(shaping).chain(account)
 }

@@ -122,12 +122,17 @@ impl Queue {
             Record::Level(level) => {
                 require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
                 require(level > Level::FIRST, Item::Level, "has a redundant record")?;
+                if level >= Level::INHERITED_RULES {
+                    self.rule_book.resume_inheriting();
+                }
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
             }
             Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
             Record::WaitScope(id, scope) => (Item::Session(id), self.wait_scopes.insert(id, scope)),
             Record::Pool(id, pool) => (Item::Tube(id), shaping.pools.insert(id, pool).is_none()),
             Record::Shaping(id, tube) => (Item::Tube(id), shaping.tubes.insert(id, tube).is_none()),
+            Record::PoolClock(id, it) => (Item::Tube(id), shaping.clocks.insert(id, it).is_none()),
+            Record::Account(id, it) => (Item::Tube(id), shaping.accounts.insert(id, it).is_none()),
             Record::ExpiredSessions(expired) => {
                 self.expired_sessions = expired;
                 let is_valid = self.expired_sessions.is_within_limit();

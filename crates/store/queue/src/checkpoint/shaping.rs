@@ -6,12 +6,14 @@ use beanpole_planted::{self as planted, Bug};
 
 use crate::ids::TubeId;
 use crate::state::validation::{Item, RestoreError, contradiction, require};
-use crate::state::{BlockedBy, PersistedPool, PersistedShaping, Queue};
+use crate::state::{Account, BlockedBy, PersistedPool, PersistedShaping, Queue, VirtualClock};
 
 #[derive(Default)]
 pub(super) struct ShapingRecords {
     pub(super) pools: BTreeMap<TubeId, PersistedPool>,
     pub(super) tubes: BTreeMap<TubeId, PersistedShaping>,
+    pub(super) clocks: BTreeMap<TubeId, VirtualClock>,
+    pub(super) accounts: BTreeMap<TubeId, Account>,
 }
 
 impl Queue {
@@ -30,7 +32,18 @@ impl Queue {
             self.tables.shaped_tubes += 1;
             self.set_pace(id, persisted.pace.filter(|_| !planted::is(Bug::PaceForgotten)));
         }
+        for (id, account) in records.accounts {
+            let tube = self.tubes.change(&id);
+            let tube = tube.filter(|tube| account.is_valid(tube.reserved, self.next.wait));
+            let tube = tube.ok_or(contradiction(Item::Tube(id), "has an invalid account"))?;
+            self.tables.shaped_tubes += u64::from(tube.shaping.is_none());
+            tube.shaping.get_or_insert_default().account = account;
+        }
         self.open_pools(&records.pools);
+        for (id, clock) in records.clocks {
+            let pool = self.shaped.pools.get_mut(&id);
+            pool.ok_or(contradiction(Item::Tube(id), "has a clock but is no pool"))?.clock = clock;
+        }
         records.pools.keys().try_for_each(|id| {
             require(self.shaped.pools.contains_key(id), Item::Tube(*id), "is a pool without a rule")
         })

@@ -12,7 +12,7 @@ use beanpole_planted::{self as planted, Bug};
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::state::{
     Body, Deadlines, Deleter, Failure, FailureCounts, Job, JobCounts, JobState, Order, Place,
-    Queue, Session, Table, Timer, Tube, URGENT_BELOW,
+    Queue, RunTimes, Session, Table, Timer, Tube, URGENT_BELOW,
 };
 
 /// The indexes and counts that refer to the jobs of one tube, borrowed apart from the job table.
@@ -100,6 +100,13 @@ impl Queue {
         places.counts.add_bytes(job);
         places.leave(id, job.priority, from);
         places.enter(id, job.priority, to);
+        // A shaped tube makes a job ready before it delivers it again.
+        if let JobState::Reserved { sequence, .. } = from
+            && !matches!(to, JobState::Reserved { .. })
+        {
+            let times = RunTimes { returned: self.returned, now: self.clock };
+            self.shaped.end_run(places.tube, sequence, times);
+        }
         self.shaped.look(&mut self.contended, job.tube, places.tube);
         if places.tube.has_expiry() {
             self.heads_changed.insert(job.tube);
@@ -110,8 +117,7 @@ impl Queue {
     /// Removes a hot job, and drops its tube if that leaves it unused.
     pub(crate) fn remove_job(&mut self, id: JobId, by: Deleter) {
         let job = self.jobs.remove(&id).expect("a job that is removed exists");
-        self.places(job.tube).leave(id, job.priority, job.state);
-        self.look_at_tube(job.tube);
+        self.leave_tube(job.tube, id, job.priority, job.state);
         self.job_counts.remove_bytes(&job);
         self.failure_counts.leave(&job);
         if let Body::Cold(at) = job.body {
@@ -130,8 +136,7 @@ impl Queue {
         self.load(id);
         let failure = self.set_failure(id, None);
         let Job { tube: from, priority, state, .. } = *self.job(id);
-        self.places(from).leave(id, priority, state);
-        self.look_at_tube(from);
+        self.leave_tube(from, id, priority, state);
         let now = self.clock;
         let job = self.job_mut(id);
         (job.tube, job.created, job.tallies.timeouts) = (to, now, 0);
@@ -140,6 +145,19 @@ impl Queue {
         self.tube_mut(to).persisted.total_jobs += 1;
         self.look_at_tube(to);
         self.drop_if_unused(from);
+    }
+
+    fn leave_tube(&mut self, from: TubeId, id: JobId, priority: u32, state: JobState) {
+        self.places(from).leave(id, priority, state);
+        let tube = self.tubes.change(&from).expect("a job's tube exists");
+        if let JobState::Reserved { sequence, .. } = state {
+            let times = RunTimes { returned: self.returned, now: self.clock };
+            self.shaped.end_run(tube, sequence, times);
+        }
+        self.shaped.look(&mut self.contended, from, tube);
+        if tube.has_expiry() {
+            self.heads_changed.insert(from);
+        }
     }
 
     pub(crate) fn places(&mut self, tube: TubeId) -> Places<'_> {

@@ -15,8 +15,8 @@ use crate::state::{JOB_BYTES, KEPT_OUTCOMES_MAX, PIECE_BYTES, Queue};
 /// A tube and its entries in the indexes by id, by name and by listing order, without its name.
 const TUBE_BYTES: u64 = 832;
 
-/// The extra for a shaped tube, with its timer, and its entries in a pool's line and views.
-const SHAPED_BYTES: u64 = 424;
+/// The extra for a shaped tube, with its timer, its account, and its entries in a pool's line and views.
+const SHAPED_BYTES: u64 = 472;
 
 /// The scope of a waiter without its patterns, and its entry among a pool's waiters.
 /// It includes part of the B-tree node that the first waiter with each scope allocates.

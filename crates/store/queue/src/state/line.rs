@@ -40,6 +40,10 @@ impl Line {
         self.entries.first().map(|(_, tube)| *tube)
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(crate) fn tubes(&self) -> impl Iterator<Item = TubeId> {
         self.entries.iter().map(|(_, tube)| *tube)
     }

@@ -3,8 +3,10 @@
 //! The tubes of a pool take turns by self-clocked fair queuing: a delivery costs a tube one round of virtual time,
 //! divided by its weight. A tube without ready jobs needs no state, and saves up nothing.
 //!
-//! With `share=workers`, each reserved job postpones its tube's turn by many rounds, so the tube with the least load goes
-//! first. No tube starves: the job that is about to be delivered does not count, and the postponed turn does come.
+//! That is all under `share=deliveries`. Otherwise `time_share` orders the tubes, and those turns only break ties.
+//!
+//! At level 6, `share=workers` lets each reserved job postpone its tube's turn by many rounds, so the tube with the least
+//! load goes first. No tube starves: the job that is about to be delivered does not count, and the postponed turn does come.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +17,9 @@ use super::cold::Order;
 use super::line::Line;
 use super::shaping::{CurrentJobs, Rank, Ticket, TubeCounts};
 use super::table::Recorded;
+use super::time_share::{Account, Demand, RunTimes, VirtualClock};
 use super::tube::{Contended, Tube, Waiter};
-use crate::ids::TubeId;
+use crate::ids::{LogicalTime, TubeId};
 use crate::ops::work_scope::WorkScope;
 
 /// The virtual time in which each tube delivers as many jobs as its weight. All weights up to 16 divide it.
@@ -42,15 +45,27 @@ pub struct PersistedPool {
     pub(crate) deletes: u64,
 }
 
+/// What a pool shares among its tubes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    #[default]
+    Deliveries,
+    /// What `share=workers` means at level 6.
+    Load,
+    Time,
+}
+
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Pool {
     pub(crate) persisted: PersistedPool,
+    /// Checkpoints keep this too.
+    pub(crate) clock: VirtualClock,
     /// Its own tube is paused or throttled.
     is_stopped: bool,
     /// The rule of its own tube.
     max_reserved: Option<u64>,
-    /// Its own tube has `share=workers`.
-    pub(crate) shares_workers: bool,
+    /// By the level and the rule `share` of its own tube.
+    pub(crate) sharing: Sharing,
     /// Including its own.
     pub(crate) tubes: u64,
     pub(crate) jobs: CurrentJobs,
@@ -103,7 +118,7 @@ impl Shaped {
         if let Some(rank) = shaping.in_line.take() {
             pool.line.remove((rank, id));
         }
-        shaping.persisted.ticket = None;
+        (shaping.persisted.ticket, shaping.account) = (None, Account::default());
         self.look_at_pool(own);
     }
 
@@ -113,6 +128,14 @@ impl Shaped {
         let shaping = tube.shaping.get_or_insert_default();
         (shaping.pool, shaping.counted) = (Some(own), counted);
         self.pool_mut(own).tubes += 1;
+    }
+
+    /// Charges a tube for a reservation that has ended. [`Self::look`] must follow.
+    #[inline]
+    pub(crate) fn end_run(&mut self, tube: &mut Tube, sequence: u64, times: RunTimes) {
+        if let Some(own) = tube.pool() {
+            self.pool_mut(own).end_run(tube, sequence, times);
+        }
     }
 
     pub(crate) fn pool_mut(&mut self, own: TubeId) -> &mut Pool {
@@ -168,6 +191,26 @@ impl Pool {
         *ticket = self.issue(ticket.finish.max(self.persisted.now.saturating_sub(ROUND)), weight);
     }
 
+    /// Begins to charge a tube for the time of a reservation. [`Shaped::look`] must follow.
+    pub(crate) fn begin_run(&mut self, tube: &mut Tube, sequence: u64, now: LogicalTime) {
+        let weight = weight_of(tube);
+        if let Some(shaping) = tube.shaping.as_mut().filter(|_| self.sharing == Sharing::Time) {
+            self.clock.begin(&mut shaping.account, weight, sequence, now);
+        }
+    }
+
+    fn end_run(&mut self, tube: &mut Tube, sequence: u64, times: RunTimes) {
+        let weight = weight_of(tube);
+        let shaping = tube.shaping.as_mut().expect("a tube of a pool is shaped");
+        let demand = Demand {
+            workers: self.jobs.reserved,
+            tubes: self.line.len() as u64 + u64::from(shaping.in_line.is_none()),
+            has_ready: self.jobs.ready > 0,
+            tube_has_ready: shaping.counted.current.ready > 0,
+        };
+        self.clock.end(&mut shaping.account, weight, sequence, times, demand);
+    }
+
     pub(crate) fn add_waiter(&mut self, scope: Option<WorkScope>, waiter: Waiter) {
         self.line.candidates.get_mut().insert(scope.clone());
         self.waiters.entry(scope).or_default().insert(waiter);
@@ -192,12 +235,18 @@ impl Pool {
         let shaping = tube.shaping.as_mut().expect("a tube of a pool is shaped");
         self.count(std::mem::replace(&mut shaping.counted, counts), counts);
         let ticket = &mut shaping.persisted.ticket;
+        if self.sharing == Sharing::Time && ticket.is_none() && counts.current.ready > 0 {
+            self.clock.wake(&mut shaping.account, weight);
+        }
         *ticket = (counts.current.ready > 0)
             .then(|| ticket.unwrap_or_else(|| self.issue(self.persisted.now, weight)));
-        let load = if self.shares_workers { load_of(counts.current.reserved, weight) } else { 0 };
-        let in_line = ticket
-            .filter(|_| hands_out)
-            .map(|ticket| Rank { turn: ticket.finish.saturating_add(load), ticket });
+        let turn = |ticket: Ticket| match self.sharing {
+            Sharing::Deliveries => ticket.finish,
+            Sharing::Load => ticket.finish.saturating_add(load_of(counts.current.reserved, weight)),
+            Sharing::Time => shaping.account.turn(weight),
+        };
+        let in_line =
+            ticket.filter(|_| hands_out).map(|ticket| Rank { turn: turn(ticket), ticket });
         let before = std::mem::replace(&mut shaping.in_line, in_line);
         if before == in_line {
             return;

@@ -19,6 +19,7 @@ use super::rules::{PersistedPattern, Rollout};
 use super::running_digest::RunningDigest;
 use super::session::PersistedSession;
 use super::shaping::PersistedShaping;
+use super::time_share::{Account, VirtualClock};
 use super::transfers::Transfer;
 use super::tube::PersistedTube;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
@@ -75,6 +76,10 @@ pub enum Record {
     Transfer(String, Arc<Transfer>),
     /// When a change of rules has last put overdue jobs beyond their limit, if one ever has.
     OverrunCut(LogicalTime),
+    /// The clock of a pool that has shared its workers' time, by its own tube.
+    PoolClock(TubeId, VirtualClock),
+    /// What a tube has had of its pool's workers.
+    Account(TubeId, Account),
 }
 
 /// The continuation in a record.

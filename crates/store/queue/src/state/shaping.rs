@@ -5,6 +5,7 @@ use std::time::Duration;
 use beanpole_protocol::TubeRules;
 use serde::{Deserialize, Serialize};
 
+use super::time_share::Account;
 use crate::ids::{LogicalTime, TubeId};
 
 /// How long a pace is kept after it has stopped mattering, so that steady deliveries fire no timers.
@@ -13,6 +14,8 @@ const PACE_LINGER: Duration = Duration::from_secs(1);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shaping {
     pub(crate) persisted: PersistedShaping,
+    /// Checkpoints keep this too.
+    pub(crate) account: Account,
     /// The pool's own tube, which is in the pool too.
     pub(crate) pool: Option<TubeId>,
     /// Where it stands in the pool's line.
@@ -41,7 +44,7 @@ pub(crate) struct Ticket {
 /// The position of a tube in its pool's line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    /// The virtual time of its ticket, plus its load if the pool shares its workers.
+    /// By what the pool shares.
     pub(crate) turn: u64,
     pub(crate) ticket: Ticket,
 }

@@ -13,6 +13,7 @@ use super::cold::{ColdShelves, Order, Place};
 use super::pause::Pause;
 use super::shaping::{Pace, PersistedShaping, Shaping};
 use super::table::Recorded;
+use super::time_share::Account;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId, TubeId};
 
 /// What a checkpoint keeps of a tube.
@@ -72,11 +73,14 @@ pub(crate) struct Overdue {
 }
 
 impl Recorded for Tube {
-    type Persisted = (PersistedTube, ColdShelves, Option<PersistedShaping>);
+    type Persisted = (PersistedTube, ColdShelves, Option<PersistedShaping>, Option<Account>);
 
     fn persisted(&self) -> Self::Persisted {
         let shaping = self.shaping.as_ref().map(|shaping| shaping.persisted);
-        (self.persisted.clone(), self.cold, shaping.filter(|it| *it != PersistedShaping::default()))
+        let shaping = shaping.filter(|it| *it != PersistedShaping::default());
+        let account = self.shaping.as_ref().map(|shaping| &shaping.account);
+        let account = account.filter(|it| **it != Account::default()).cloned();
+        (self.persisted.clone(), self.cold, shaping, account)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Pools, rate limits, coalescing and jitter.
 
+mod time_shares;
+
 use std::collections::VecDeque;
 
 use super::script::Player;

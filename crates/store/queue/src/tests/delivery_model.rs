@@ -1,23 +1,28 @@
 //! Random work on pools, rate limits, coalescing, jitter and overruns, judged by [`promises`]. Meanwhile rules and permissions
 //! change, jobs are evicted and dead-lettered, the member restarts, and checkpoints and backups are restored.
+//! Runs at level 7 also check [`time_shares`], and all check who keeps a job ([`holding`]).
 //!
 //! `BEANPOLE_SEED` repeats a run, and `BEANPOLE_SEEDS` is the number of runs.
 //! With the feature `beanpole-planted/planted`, `BEANPOLE_PLANTED` names a bug that must fail the test.
 
+mod holding;
 mod promises;
+mod time_shares;
 
 use std::collections::BTreeSet;
 
 use beanpole_protocol::MOVER_TUBE;
 use beanpole_testing::random::Random;
 
+use self::holding::{Absence, LEASES};
 use self::promises::{Job, Model, Name, Rules, SECOND, State, TUBES};
+use self::time_shares::TimeShares;
 use super::random::from_environment;
 use super::script::{Player, name};
 use crate::state::JobState;
 use crate::{Backup, ColdInMemory, JobId, Queue, Record};
 
-const RUNS: u64 = 24;
+const RUNS: u64 = 48;
 const STEPS: u64 = 400;
 const WORKERS: usize = 6;
 
@@ -41,23 +46,30 @@ const RULES: [(Name, u64, &[Name]); 11] = [
     ("dead_letter", 1, &["failed"]),
     ("backoff", 2, &["1s", "2s"]),
     ("jitter", 2, &["20%", "100%"]),
-    ("overrun", 2, &["1s", "2s", "9s"]),
-    ("share", 2, &["workers"]),
+    ("overrun", 2, &["1s", "2s", "9s", "30s"]),
+    ("share", 2, &["workers", "workers", "deliveries"]),
 ];
 
 /// The runs together must reach all of these.
-const COVERAGE: [Name; 21] = [
+const COVERAGE: [Name; 30] = [
     "abandoned",
     "backup",
     "coalesced",
     "cold delivery",
     "dead letter",
+    "detached by the leader",
+    "freed after a close",
+    "freed by a chosen lease",
+    "freed in silence at level 6",
     "jitter",
+    "kept in silence",
     "least load",
+    "least time",
     "max_reserved",
     "max_reserved of a pool",
     "overdue in a backup",
     "overdue in a checkpoint",
+    "overdue in silence",
     "overdue without a connection",
     "overdue worker crashed",
     "overdue worker finished",
@@ -65,6 +77,8 @@ const COVERAGE: [Name; 21] = [
     "overrun limit",
     "rate",
     "rate of a pool",
+    "released by an operator",
+    "resumed after its lease",
     "resumed wait",
     "timeout",
     "turn",
@@ -75,6 +89,8 @@ struct Worker {
     connection: Option<u64>,
     /// The token and the last command number of a leased session, as an agent has them.
     lease: Option<(u64, u64)>,
+    lease_millis: u64,
+    absence: Option<Absence>,
     watched: Name,
     scope: Option<Name>,
     is_waiting: bool,
@@ -88,6 +104,7 @@ struct Run {
     random: Random,
     player: Player,
     model: Model,
+    shares: TimeShares,
     workers: [Worker; WORKERS],
     last_connection: u64,
     last_job: u64,
@@ -98,13 +115,15 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let player = super::play("! level 6");
-        let model = Model::new(player.now.0);
-        let (workers, cold, reached) = Default::default();
+        let level = 6 + seed / 2 % 2;
+        let player = super::play(&format!("! level {level}"));
+        let model = Model::new(level, player.now.0);
+        let (shares, workers, cold, reached) = Default::default();
         Self {
             random: Random(seed),
             player,
             model,
+            shares,
             workers,
             last_connection: MOVER,
             last_job: 0,
@@ -126,6 +145,8 @@ impl Run {
             34..44 => self.reserve_job(tube),
             44..64 => self.pass_time(),
             64..96 => self.put(PRODUCER, tube),
+            96..99 => self.fall_silent(),
+            99..102 => self.release(worker),
             _ => self.work(worker),
         }
         assert_eq!(self.player.queue.overdue_jobs(), self.overdue_jobs(), "the overdue jobs");
@@ -162,6 +183,10 @@ impl Run {
     /// Checks the deliveries among the outcomes, and that none is missing. No job that was due by `settled` may be
     /// overtaken in its tube.
     fn judge(&mut self, said: &str, settled: u64) {
+        if settled < self.model.now {
+            self.shares.forget_turns();
+        }
+        self.shares.settle(&self.model);
         for outcome in said.split(", ") {
             if let [connection, "RESERVED", id, _] = outcome.split(' ').collect::<Vec<_>>()[..] {
                 self.deliver(connection.parse().unwrap(), id.parse().unwrap(), settled);
@@ -185,35 +210,49 @@ impl Run {
         let tube = &self.model.tubes[from];
         let place = tube.due_by(self.model.now).find(|it| it.1 == id).expect("the job is ready");
         assert!(tube.due_by(settled).all(|other| place <= other), "job {id} is out of order");
-        if tube.pool == Some(worker.watched) {
+        if tube.pool == Some(worker.watched) && self.model.shares_time(worker.watched) {
+            let is_constrained = self.shares.take_turn(&self.model, id, &offers);
+            self.model.skip_turns(worker.watched);
+            self.reached.extend(is_constrained.then_some("least time"));
+        } else if tube.pool == Some(worker.watched) {
             let rivals = self.model.rivals(worker.watched, from, &offers, settled);
             self.reached.extend((rivals.len() < offers.len()).then_some("least load"));
-            self.model.take_turn(worker.watched, from, &rivals);
+            self.model.take_turn(worker.watched, from, &rivals, settled);
             self.reached.extend((rivals.len() > 1).then_some("turn"));
         }
         self.model.reserve(id);
+        if settled < self.model.now {
+            self.shares.forget_turns();
+        }
+        self.shares.settle(&self.model);
         self.reached.extend(self.cold.remove(&id).then_some("cold delivery"));
     }
 
     fn pass_time(&mut self) {
         let span = self.random.pick(&[SECOND / 20, SECOND / 2, 3 * SECOND]);
         let end = self.model.now + self.random.below(span);
+        self.pass_time_until(end);
+    }
+
+    fn pass_time_until(&mut self, end: u64) {
         while self.model.now < end {
             let timer = self.player.queue.next_deadline().map_or(end, |at| at.0);
             let timeouts = (0..WORKERS).filter_map(|worker| self.next_timeout(worker));
+            let timeouts = timeouts.chain((0..WORKERS).filter_map(|it| self.next_lease_end(it)));
             let now = timeouts.chain(self.model.next_event()).fold(timer.min(end), u64::min);
             (self.model.now, self.player.now.0) = (now, now);
             // Without a timer, a real member would write no entry.
             let said = if now == timer { self.send("+0") } else { String::new() };
             (0..WORKERS).for_each(|worker| self.time_out_if_due(worker));
+            (0..WORKERS).for_each(|worker| self.end_absence_if_due(worker));
             // Timers of the same moment may fire in any order.
-            self.judge(&said, now - 1);
+            self.judge(&said, now - u64::from(now == timer));
         }
     }
 
     fn put(&mut self, by: u64, tube: Name) {
         let priority = self.random.small(3);
-        let ttr = self.random.pick(&[1, 1, LONG]);
+        let ttr = self.random.pick(&[1, 1, 12, 12, LONG]);
         let delay = if by == MOVER { 0 } else { self.random.pick(&[0, 0, 1, 2]) };
         self.send(&format!("{by} use {tube}"));
         let said = self.send(&format!("{by} put {priority} {delay} {ttr} x"));
@@ -251,6 +290,11 @@ impl Run {
         (0..4 * WORKERS).for_each(|turn| self.work(turn % WORKERS));
         for _ in 0..80 {
             self.work(worker);
+            // Shares of time show only if jobs take some.
+            if self.model.level >= 7 && self.workers[worker].held.is_some() {
+                let length = self.random.below(SECOND / 10);
+                self.pass_time_until(self.model.now + length);
+            }
         }
     }
 
@@ -272,7 +316,7 @@ impl Run {
                     self.play(&format!("{connection} close"));
                 }
                 1 if lease.is_some() => {
-                    worker.connection = None;
+                    self.lose_connection(index, false);
                     self.play(&format!("{connection} detach"));
                 }
                 _ => {}
@@ -282,22 +326,29 @@ impl Run {
 
     /// Opens a session, or resumes one with other permissions.
     fn connect(&mut self, index: usize) {
+        self.end_absence_if_due(index);
+        let is_late = self.workers[index].absence.is_some() && self.next_lease_end(index).is_none();
+        self.reached.extend(is_late.then_some("resumed after its lease"));
         self.last_connection += 1;
         let (connection, scope) = (self.last_connection, self.random.pick(&SCOPES));
         let worker = &mut self.workers[index];
-        (worker.connection, worker.scope) = (Some(connection), Some(scope));
+        (worker.connection, worker.scope, worker.absence) = (Some(connection), Some(scope), None);
         if let Some((token, last)) = worker.lease {
             self.reached.extend(worker.is_waiting.then_some("resumed wait"));
             // It has received a job that has timed out since, so that reply is not lost.
             let answered = last - u64::from(worker.is_waiting || worker.held.is_some());
+            let lease = worker.lease_millis;
             self.send(&format!("{connection} rescope {token} {scope}"));
-            return self.play(&format!("{connection} resume {token} {LONG} {answered}"));
+            let said = self.send(&format!("{connection} resume {token} {lease} {answered}"));
+            assert!(said.contains(" resumed "), "the session has ended early");
+            return self.judge(&said, self.model.now);
         }
         let watched = self.random.pick(&["p", "p", "p", "p", "q", "p.a", "failed"]);
         (worker.watched, worker.scope) = (watched, self.random.pick(&[None, Some(scope)]));
         if self.random.one_in(2) {
-            worker.lease = Some((connection, 0));
-            self.send(&format!("{connection} open {connection} {LONG}"));
+            let lease = self.random.pick(&LEASES);
+            (worker.lease, worker.lease_millis) = (Some((connection, 0)), lease);
+            self.send(&format!("{connection} open {connection} {lease}"));
         }
         self.ask(index, &format!("watch {watched}"));
     }
@@ -359,65 +410,6 @@ impl Run {
         self.model.tube(home).jobs.insert(id, job);
     }
 
-    fn overdue_jobs(&self) -> u64 {
-        self.workers.iter().filter(|it| it.held.is_some() && it.is_overdue).count() as u64
-    }
-
-    /// When the TTR or the overrun of a worker's job ends.
-    fn next_timeout(&self, worker: usize) -> Option<u64> {
-        let Worker { held, ttr_end, is_overdue, .. } = self.workers[worker];
-        let overrun = self.model.tube_with(held?).number("overrun").filter(|_| is_overdue);
-        Some(ttr_end + overrun.unwrap_or(0) * SECOND)
-    }
-
-    fn due_job(&self, worker: usize) -> Option<u64> {
-        self.workers[worker].held.filter(|_| self.next_timeout(worker) <= Some(self.model.now))
-    }
-
-    fn time_out_if_due(&mut self, worker: usize) {
-        let Some(id) = self.due_job(worker) else { return };
-        let (worker, tube) = (&mut self.workers[worker], self.model.tube_with(id));
-        let is_detached = worker.connection.is_none();
-        if !worker.is_overdue && tube.number("overrun").is_some() {
-            worker.is_overdue = true;
-            return self.reached.extend(is_detached.then_some("overdue without a connection"));
-        }
-        self.reached.insert(if worker.is_overdue { "overrun limit" } else { "timeout" });
-        worker.held = None;
-        let is_excused = is_detached && tube.counts_failures();
-        self.take_back(id, !is_excused);
-    }
-
-    /// Jobs that new rules have put beyond their limit are freed by the next entry.
-    fn cut_overruns(&mut self) {
-        let said = if self.player.queue.work_pending() { self.send("+0") } else { String::new() };
-        for worker in 0..WORKERS {
-            let Some(id) = self.due_job(worker) else { continue };
-            self.workers[worker].held = None;
-            self.take_back(id, false);
-            self.reached.insert("overrun cut");
-        }
-        self.judge(&said, self.model.now - 1);
-    }
-
-    /// A worker touches its overdue job, or asks for another one.
-    fn linger(&mut self, index: usize, id: u64) {
-        let worker = &mut self.workers[index];
-        worker.is_overdue = false;
-        if self.random.one_in(2) {
-            worker.ttr_end = self.model.now + self.model.job(id).ttr * SECOND;
-            return self.ask(index, &format!("touch {id}"));
-        }
-        worker.held = None;
-        let line = worker.reserve();
-        let said = self.send(&line);
-        self.take_back(id, true);
-        self.reached.insert("abandoned");
-        // Its own reply comes first, but it is served last.
-        let (own, others) = said.split_once(", ").unwrap_or((&said, ""));
-        self.judge(&format!("{others}, {own}"), self.model.now);
-    }
-
     /// Limits bind `reserve-job`, but a pause does not.
     fn reserve_job(&mut self, tube: Name) {
         let mut jobs = self.model.tubes[tube].jobs.iter();
@@ -460,7 +452,14 @@ impl Run {
 
     fn set_rules(&mut self, pattern: Name, rules: Rules) {
         let typed: String = rules.iter().map(|(key, value)| format!(" {key}={value}")).collect();
+        let pools = TUBES.map(|tube| self.model.tubes[tube].pool);
         self.model.set_rules(pattern, rules);
+        self.shares.forget_turns();
+        for (tube, _) in
+            TUBES.iter().zip(pools).filter(|(it, was)| self.model.tubes[*it].pool != *was)
+        {
+            self.shares.forget_runs_of(tube);
+        }
         self.play(&format!("! rules {pattern}{typed}"));
         self.cut_overruns();
     }
@@ -479,8 +478,8 @@ impl Run {
 
     /// Only leased sessions survive their member.
     fn restart(&mut self) {
+        (0..WORKERS).for_each(|worker| self.lose_connection(worker, false));
         for worker in &mut self.workers {
-            worker.connection = None;
             if worker.lease.is_none()
                 && let Some(id) = std::mem::take(worker).held
             {
@@ -499,6 +498,7 @@ impl Run {
         self.player.queue =
             Queue::restore(records.into_iter(), Box::new(ColdInMemory::default())).unwrap();
         self.model.restore_backup();
+        self.shares = TimeShares::default();
         self.cold.clear();
         self.workers.iter_mut().for_each(|worker| worker.lease = None);
         self.reached.insert("backup");
@@ -539,5 +539,8 @@ fn deliveries_keep_shares_rates_and_permissions() {
         return drop(run(seed));
     }
     let runs = from_environment("BEANPOLE_SEEDS").unwrap_or(RUNS).max(RUNS);
-    assert_eq!((0..runs).flat_map(run).collect::<BTreeSet<_>>(), COVERAGE.into());
+    let reached: BTreeSet<_> = (0..runs).flat_map(run).collect();
+    let coverage = COVERAGE.into();
+    let differences: Vec<_> = reached.symmetric_difference(&coverage).collect();
+    assert!(differences.is_empty(), "not reached, or not listed: {differences:?}");
 }

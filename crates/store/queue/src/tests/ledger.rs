@@ -12,6 +12,7 @@
 //! - A put is coalesced only with a job that nobody holds, and that is due no later.
 //! - At a limit nothing more of its kind begins, and nothing is refused below one.
 
+mod leases;
 mod operators;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use beanpole_protocol::Reply;
 
+use self::leases::KnownLease;
 use crate::state::{Contended, Continuation};
 use crate::*;
 
@@ -39,6 +41,10 @@ pub(super) struct Ledger {
     /// Whose connection is that of which leased session.
     attached: BTreeMap<SessionId, SessionId>,
     leased: BTreeMap<SessionId, KnownLease>,
+    has_holding_rule: bool,
+    /// The members whose leased sessions this batch may detach, and how many were detached so.
+    detaching: BTreeSet<MemberId>,
+    pub(super) detached: u64,
     /// How many were resumed.
     pub(super) resumed: u64,
     /// Which job a key has made, with which body.
@@ -97,18 +103,6 @@ impl Holder {
     }
 }
 
-struct KnownLease {
-    lease: Duration,
-    /// The greatest number applied.
-    last: u64,
-}
-
-/// A leased session in the ledger's own words.
-fn leased(token: TokenHash) -> SessionId {
-    let incarnation = Incarnation(u64::from(token.0[0]));
-    SessionId { member: MemberId(u64::MAX), incarnation, connection: ConnectionNumber(0) }
-}
-
 struct KnownMember {
     life: Incarnation,
     is_over: bool,
@@ -125,6 +119,7 @@ impl Ledger {
     fn learn(&mut self, part: &Part) {
         match *part {
             Part::Credentials(_) => {}
+            Part::DetachSessions { member } => drop(self.detaching.insert(member)),
             Part::Enrol { member } => {
                 self.members.entry(member).or_insert(KnownMember {
                     life: Incarnation(0),
@@ -176,18 +171,6 @@ impl Ledger {
         }
     }
 
-    /// The cluster was away until now: leases that ran at `left` begin anew.
-    fn come_back(&mut self, left: LogicalTime) {
-        for holder in self.jobs.values_mut().filter_map(|known| known.holder.as_mut()) {
-            let lease = self.leased.get(&holder.session).map(|it| it.lease);
-            if let (Some(lease), Some(free_at)) = (lease, holder.free_at)
-                && free_at > left
-            {
-                holder.free_at = Some(self.now.after(lease));
-            }
-        }
-    }
-
     fn open(&mut self, member: MemberId, life: Incarnation, grace_millis: u64) {
         let opened = KnownMember { life, is_over: false, is_removed: false, is_silent: false };
         let Some(known) = self.members.get_mut(&member) else {
@@ -230,72 +213,6 @@ impl Ledger {
         }
     }
 
-    /// Whose the ops of a connection are.
-    fn who(&self, connection: SessionId) -> SessionId {
-        self.attached.get(&connection).copied().unwrap_or(connection)
-    }
-
-    /// The leased session of a connection keeps what it holds at least as long as its lease.
-    fn detach(&mut self, connection: SessionId) {
-        let Some(id) = self.attached.remove(&connection) else { return };
-        let free_at = self.now.after(self.leased[&id].lease);
-        let held = self.jobs.values_mut().filter_map(|known| known.holder.as_mut());
-        for holder in held.filter(|holder| holder.session == id) {
-            holder.free_at = Some(free_at);
-        }
-    }
-
-    fn attach(&mut self, connection: SessionId, op: &Op, outcome: &Outcome) {
-        let Action::Attach { token, lease_millis, .. } = op.action else {
-            panic!("{outcome:?} is no answer to {:?}", op.action)
-        };
-        let id = leased(token);
-        self.detach(connection);
-        match outcome {
-            Outcome::Attached(attachment) if attachment.is_resumed => {
-                self.resumed += 1;
-                assert_eq!(attachment.last, self.leased[&id].last);
-                let is_known = self.blocked_by.contains(&id) || attachment.waiting.is_none();
-                assert!(is_known, "{id:?} waits, and nobody knows for what");
-                if attachment.waiting.is_none() {
-                    self.blocked_by.remove(&id);
-                }
-            }
-            Outcome::Attached(_) => {
-                self.lose(id);
-                self.leased.insert(id, KnownLease { lease: Duration::ZERO, last: 0 });
-            }
-            // A connection that has a session of its own is refused.
-            Outcome::Reply(Reply::NotFound) => return,
-            Outcome::Reply(Reply::OutOfMemory) => return self.refused += 1,
-            _ => panic!("{outcome:?} is no answer to {:?}", op.action),
-        }
-        let known = self.leased.get_mut(&id).expect("it is known by now");
-        known.lease = Duration::from_millis(u64::from(lease_millis));
-        self.attached.retain(|_, attached| *attached != id);
-        self.attached.insert(connection, id);
-        let held = self.jobs.values_mut().filter_map(|known| known.holder.as_mut());
-        held.filter(|holder| holder.session == id).for_each(|holder| holder.free_at = None);
-    }
-
-    /// A leased session is there no more, which must not have happened before its lease was over.
-    fn lose(&mut self, id: SessionId) {
-        self.blocked_by.remove(&id);
-        let now = self.now;
-        for known in self.jobs.values_mut() {
-            let holder = known.holder.take_if(|holder| holder.session == id);
-            let early = holder.filter(|holder| holder.holds_at(now));
-            assert!(early.is_none(), "{id:?} is lost before its time");
-        }
-    }
-
-    /// Whether an op is applied as far as its number goes.
-    fn is_in_place(&mut self, connection: SessionId, op: &Op) -> bool {
-        let Some(numbered) = op.numbered else { return !self.attached.contains_key(&connection) };
-        let id = self.attached.get(&connection);
-        id.is_some_and(|id| numbered.number > self.leased[id].last)
-    }
-
     fn close(&mut self, session: SessionId) {
         self.blocked_by.remove(&session);
         for known in self.jobs.values_mut() {
@@ -306,6 +223,7 @@ impl Ledger {
     /// A batch is about to be applied.
     pub(super) fn begin(&mut self, queue: &Queue, batch: &Batch) {
         self.may_coalesce = queue.has_rule(|rules| rules.coalesce().is_some());
+        self.has_holding_rule = queue.level() >= Level::HOLDING_RULE;
         let left = std::mem::replace(&mut self.now, queue.now().max(batch.now));
         if batch.parts.contains(&Part::Returned) || batch.parts.contains(&Part::LockedOut) {
             self.come_back(left);
@@ -328,6 +246,7 @@ impl Ledger {
     pub(super) fn end(&mut self) -> Vec<(SessionId, Outcome)> {
         self.finish_op();
         self.ended.clear();
+        self.detaching.clear();
         for member in std::mem::take(&mut self.falling_silent) {
             self.members.get_mut(&member).expect("its member is known").is_silent = true;
         }
@@ -465,6 +384,10 @@ impl Ledger {
     fn end_wait(&mut self, connection: SessionId, outcome: &Outcome) {
         let session = self.who(connection);
         if *outcome == Outcome::Detached {
+            if session != connection && self.detaching.contains(&connection.member) {
+                self.detached += 1;
+                return self.detach(connection);
+            }
             assert_eq!(session, connection, "a session of a connection of its own is not detached");
             return;
         }
@@ -557,6 +480,7 @@ impl Observer for Ledger {
                 }
             }
             Action::Detach => self.detach(session),
+            Action::Disconnect => self.disconnect(session),
             Action::Attach { .. } => self.asked = Some((session, op)),
             _ if !self.is_in_place(session, &op) => {}
             _ => {

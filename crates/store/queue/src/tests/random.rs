@@ -8,22 +8,21 @@
 //! `BEANPOLE_SEED` repeats a run, `BEANPOLE_OPS` says how many ops are applied at least.
 
 mod actions;
+mod copies;
 
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready};
+use beanpole_protocol::trunk::LEASE_MILLIS_UNSET;
 use bytes::Bytes;
 
 use self::actions::{TOKENS, action, job, token, tube};
-use super::cold::ColdModel;
+use self::copies::{Checkpointed, QUOTA, apply};
 use super::ledger::Ledger;
 use super::rules_model::RULES;
 use super::script::rules_of;
 use crate::state::Continuation;
 use crate::*;
 use beanpole_testing::random::Random;
-
-/// Few moves per entry: many continuations from few jobs.
-const QUOTA: u32 = 6;
 
 /// The state grows and shrinks between these.
 const JOBS_MIN: usize = 2;
@@ -38,19 +37,22 @@ const MEMBERS_MAX: u64 = 16;
 const CONNECTIONS: u64 = 5;
 
 /// The rules that `rules_model` does not know. The queue must also bear the combinations that servers reject.
-const DELIVERY_RULES: [&str; 9] = [
+const DELIVERY_RULES: [&str; 12] = [
     "pool=default",
     "pool=default",
     "pool=a",
     "weight=3",
+    "share=workers",
+    "share=deliveries",
     "rate=1/s",
     "rate=30/s",
     "burst=2",
     "coalesce=true",
+    "coalesce=true",
     "jitter=50%",
 ];
 
-const LEASES_MILLIS: [u32; 3] = [500, 2_000, 10_000];
+const LEASES_MILLIS: [u32; 4] = [500, 2_000, 10_000, LEASE_MILLIS_UNSET];
 
 /// A client with a leased session, as far as it knows.
 #[derive(Clone, Copy, Default)]
@@ -135,7 +137,8 @@ impl World {
         if self.random.one_in(60) {
             parts.push(self.rules());
         }
-        if self.random.one_in(300) {
+        // About half of a run is at the newest level.
+        if self.random.one_in(if queue.level() < Level::FLOOR { 100 } else { 300 }) {
             parts.push(Part::Level { level: queue.level().next().unwrap_or(Level::NEWEST) });
         }
         Batch { now, parts }
@@ -158,7 +161,11 @@ impl World {
     fn event(&mut self, sender: usize, queue: &Queue) -> Vec<Part> {
         let Sender { member, life, is_over, .. } = self.senders[sender];
         let newcomer = queue.next_member();
+        let is_silent = queue.member(member).is_some_and(|it| !it.is_heard);
         match self.random.below(24) {
+            0..8 if is_silent && queue.level() >= Level::HOLDING_RULE => {
+                vec![Part::DetachSessions { member }]
+            }
             0..16 if !is_over => {
                 let is_heard = self.random.one_in(2);
                 vec![Part::Hearing { member, incarnation: life, is_heard }]
@@ -221,7 +228,12 @@ impl World {
             jobs.push(job(&mut self.random, queue, SessionId::default()));
         }
         let to = tube(&mut self.random);
-        let action = match self.random.below(12) {
+        let held = queue.sessions.iter().find_map(|(_, session)| session.reserved.first());
+        let action = match self.random.below(14) {
+            // Only one job, because the ledger learns of the deliveries that follow only afterwards.
+            12.. if queue.level() >= Level::HOLDING_RULE => OperatorAction::Release {
+                jobs: held.map(|(_, job)| *job).or(jobs.pop()).into_iter().collect(),
+            },
             0 => OperatorAction::Delete { jobs },
             1 | 2 => OperatorAction::Kick { jobs },
             3 | 4 => OperatorAction::Bury { jobs },
@@ -320,10 +332,12 @@ impl World {
         let session = queue.session_of(SessionId { member, incarnation, connection });
         let job = job(&mut self.random, queue, session);
         let action = match self.random.below(40) {
+            0 if queue.level() >= Level::HOLDING_RULE => Action::Disconnect,
             0..2 => Action::Detach,
             _ => action(&mut self.random, job, self.filling),
         };
-        if matches!(action, Action::Close | Action::Leave | Action::End { .. } | Action::Detach) {
+        let is_cut = matches!(action, Action::Detach | Action::Disconnect);
+        if is_cut || matches!(action, Action::Close | Action::Leave | Action::End { .. }) {
             self.clients[place].at = None;
         }
         let client = &mut self.clients[place];
@@ -379,123 +393,6 @@ impl World {
     }
 }
 
-/// Keeps outcomes and nothing else.
-#[derive(Default)]
-struct Outcomes(Vec<(SessionId, Outcome)>);
-
-impl Observer for Outcomes {
-    fn before_op(&mut self, _queue: &Queue, _session: SessionId) {}
-
-    fn outcome(&mut self, session: SessionId, outcome: Outcome) {
-        self.0.push((session, outcome));
-    }
-}
-
-/// The copy that is checkpointed while ops go on.
-struct Checkpointed {
-    queue: Queue,
-    records: Option<Vec<Record>>,
-    since: Vec<(Batch, Vec<(SessionId, Outcome)>)>,
-    restores: u64,
-    /// Its cold jobs, and what they were at the freeze.
-    cold: ColdModel,
-    frozen: ColdModel,
-    /// How many jobs were cold when they were counted.
-    evicted: u64,
-    /// How often an entry was interrupted.
-    pauses: u64,
-}
-
-impl Checkpointed {
-    fn new() -> Self {
-        let cold = ColdModel::slow();
-        let mut queue = Queue::new();
-        queue.cold = Box::new(cold.clone());
-        let (records, since, frozen) = (None, Vec::new(), ColdModel::default());
-        Self { queue, records, since, restores: 0, cold, frozen, evicted: 0, pauses: 0 }
-    }
-
-    fn step(&mut self, random: &mut Random) {
-        if random.one_in(3) {
-            self.queue.evict(random.below(9000), random.below(200));
-            self.evicted += self.cold.len() as u64;
-        }
-        if random.one_in(20) {
-            self.queue.recall(self.cold.ids().into_iter().take(random.below(50) as usize));
-            self.queue.recall_bodies(&[ColdModel::FILE].into());
-        }
-        match &mut self.records {
-            None => {
-                if random.one_in(10) {
-                    self.queue.begin_checkpoint();
-                    self.frozen = self.cold.copy();
-                    self.records = Some(Vec::new());
-                }
-            }
-            Some(_) if random.one_in(100) => {
-                self.queue.abandon_checkpoint();
-                self.forget();
-            }
-            Some(records) => {
-                let slice = usize::try_from(random.below(12)).expect("it is small");
-                if self.queue.checkpoint_slice(slice, records) {
-                    self.restore();
-                }
-            }
-        }
-    }
-
-    /// Restores what was checkpointed, by way of bytes, and catches up.
-    fn restore(&mut self) {
-        let records = self.records.take().expect("they were just fetched");
-        let bytes: Vec<Vec<u8>> = records
-            .iter()
-            .map(|record| postcard::to_stdvec(record).expect("a record has an encoding"))
-            .collect();
-        let records = bytes
-            .iter()
-            .map(|bytes| postcard::from_bytes(bytes).expect("a record comes back from its bytes"));
-        self.cold = self.frozen.copy();
-        let mut restored =
-            Queue::restore(records, Box::new(self.cold.clone())).expect("a checkpoint is whole");
-        for (batch, outcomes) in &self.since {
-            assert_eq!(apply(&mut restored, batch), *outcomes, "of {batch:?}");
-        }
-        assert_eq!(restored.digest(), self.queue.digest());
-        assert_eq!(restored.running_digest(), self.queue.running_digest());
-        assert_eq!(restored.counters(), self.queue.counters());
-        self.queue = restored;
-        self.restores += 1;
-        self.forget();
-    }
-
-    fn forget(&mut self) {
-        self.records = None;
-        self.since.clear();
-    }
-
-    /// Applies a batch in steps, between which jobs are evicted.
-    fn apply(&mut self, batch: &Batch) -> Vec<(SessionId, Outcome)> {
-        let (mut applying, mut outcomes) = (Applying::within(QUOTA), Outcomes::default());
-        while self.queue.apply_step(&mut applying, batch, &mut outcomes).is_none() {
-            self.pauses += 1;
-            self.queue.evict(self.pauses % 3 * 1000, 0);
-            self.queue.renew_read_budget();
-        }
-        let outcomes = outcomes.0;
-        if self.records.is_some() {
-            self.since.push((batch.clone(), outcomes.clone()));
-        }
-        outcomes
-    }
-}
-
-fn apply(queue: &mut Queue, batch: &Batch) -> Vec<(SessionId, Outcome)> {
-    let mut outcomes = Outcomes::default();
-    queue.apply_within(QUOTA, batch, &mut outcomes);
-    outcomes.0
-}
-
 pub(super) fn from_environment(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name}={value} is not a number")))
@@ -520,7 +417,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     let mut ledger = Ledger::default();
     let (mut plain, mut replaced) = (Queue::new(), Queue::new());
     let mut walked = Checkpointed::new();
-    let (mut returns, mut servings, mut pooled) = (0, 0, 0);
+    let (mut returns, mut servings, mut pooled, mut timed) = (0, 0, 0, 0);
     while ledger.applied < ops {
         let batch = world.batch(&plain, &mut ledger);
         ledger.begin(&plain, &batch);
@@ -541,6 +438,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
         walked.step(&mut world.random);
         returns += u64::from(is_returning(&plain));
         pooled += u64::from(!plain.shaped.pools.is_empty());
+        timed += u64::from(plain.records().any(|it| matches!(it, Record::Account(..))));
         servings += u64::from(plain.serving);
     }
     plain.check_invariants();
@@ -559,6 +457,8 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     assert!(repeated > ops / 1_000, "only {repeated} puts came again");
     assert!(ledger.coalesced > ops / 1_000, "only {} puts were coalesced", ledger.coalesced);
     assert!(pooled > ops / 100, "only {pooled} entries with a pool");
+    assert!(timed > ops / 100, "only {timed} entries with a pool that shares time");
+    assert!(ledger.detached > 0, "no session of a silent member was detached");
     assert!(resumed > ops / 200, "only {resumed} leased sessions were resumed");
     assert!(servings >= ops / 50_000, "only {servings} entries before all had room");
 }

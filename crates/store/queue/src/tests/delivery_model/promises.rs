@@ -55,6 +55,7 @@ pub(super) struct Tube {
 
 #[derive(Default)]
 pub(super) struct Model {
+    pub(super) level: u64,
     pub(super) now: u64,
     pub(super) tubes: BTreeMap<Name, Tube>,
     patterns: BTreeMap<Name, Rules>,
@@ -99,8 +100,9 @@ impl Tube {
 }
 
 impl Model {
-    pub(super) fn new(now: u64) -> Self {
-        Self { now, tubes: TUBES.map(|name| (name, Tube::default())).into(), ..Self::default() }
+    pub(super) fn new(level: u64, now: u64) -> Self {
+        let tubes = TUBES.map(|name| (name, Tube::default())).into();
+        Self { level, now, tubes, ..Self::default() }
     }
 
     pub(super) fn tube(&mut self, name: Name) -> &mut Tube {
@@ -125,7 +127,10 @@ impl Model {
         let pools: BTreeSet<_> = self.patterns.values().filter_map(|it| it.get("pool")).collect();
         for (name, tube) in &mut self.tubes {
             let general = self.patterns.get("p.*").filter(|_| name.starts_with("p."));
-            let rules = self.patterns.get(name).or(general).cloned().unwrap_or_default();
+            let mut rules = self.patterns.get(name).or(general).cloned().unwrap_or_default();
+            if self.level >= 7 {
+                inherit(&mut rules, general);
+            }
             if ["rate", "burst"].iter().any(|key| rules.get(key) != tube.rules.get(key)) {
                 tube.forget_deliveries();
             }
@@ -199,6 +204,10 @@ impl Model {
         self.forget_idle_tubes();
     }
 
+    pub(super) fn shares_time(&self, pool: Name) -> bool {
+        self.level >= 7 && self.tubes[pool].rules.get("share") != Some(&"deliveries")
+    }
+
     /// The offers with which the chosen tube must take turns. With `share=workers`, none may have less load, unless
     /// other timers of this moment have yet to fire, or the chosen one has waited as many rounds as the difference costs.
     pub(super) fn rivals(
@@ -222,7 +231,7 @@ impl Model {
 
     /// A tube may take a turn unless it is more than a round ahead of a rival. One that was held back may catch up on
     /// one more round.
-    pub(super) fn take_turn(&mut self, pool: Name, chosen: Name, offers: &[Name]) {
+    pub(super) fn take_turn(&mut self, pool: Name, chosen: Name, offers: &[Name], settled: u64) {
         let cost = ROUND / self.tubes[chosen].number("weight").unwrap_or(1);
         for (name, tube) in self.tubes.iter_mut().filter(|(_, tube)| tube.pool == Some(pool)) {
             let competes = offers.contains(name);
@@ -230,14 +239,23 @@ impl Model {
             tube.leads.retain(|rival, _| competes && offers.contains(rival));
             tube.leads.entry(chosen).and_modify(|lead| *lead = lead.saturating_sub(cost));
         }
+        // Another timer of this moment may have yet to make a rival's job ready.
+        let is_rival = |it: &&Name| **it != chosen && self.tubes[*it].due_by(settled).count() > 0;
+        let rivals: Vec<_> = offers.iter().filter(is_rival).collect();
         let tube = self.tube(chosen);
         tube.passed_over = 0;
         let lead_max = if tube.was_held { 2 * ROUND } else { ROUND };
-        for rival in offers.iter().filter(|rival| **rival != chosen) {
+        for rival in rivals {
             let lead = tube.leads.entry(rival).or_default();
             assert!(*lead <= lead_max, "{chosen} is {lead}/{ROUND} rounds ahead of {rival}");
             *lead += cost;
         }
+    }
+
+    /// A pool that shares time passes over tubes whose turn it would be under `share=deliveries`.
+    pub(super) fn skip_turns(&mut self, pool: Name) {
+        let tubes = self.tubes.values_mut().filter(|tube| tube.pool == Some(pool));
+        tubes.for_each(|tube| tube.was_held = true);
     }
 
     /// A tube without ready jobs is owed nothing.
@@ -260,5 +278,19 @@ impl Model {
             jobs.filter_map(|job| if let State::Due(at) = job.state { Some(at) } else { None });
         let holds = self.tubes.values().flat_map(|tube| [tube.paused_until, tube.throttled_until]);
         delays.chain(holds).filter(|at| *at > self.now).min()
+    }
+}
+
+/// From level 7, a tube also has the rules of a broader pattern, and `max_reserved` implies `overrun`.
+fn inherit(rules: &mut Rules, general: Option<&Rules>) {
+    let is_limit = |key: &Name| ["rate", "burst"].contains(key);
+    let has_limit = rules.keys().any(is_limit);
+    for (key, value) in general.into_iter().flatten() {
+        if *key != "coalesce" && !(has_limit && is_limit(key)) {
+            rules.entry(key).or_insert(value);
+        }
+    }
+    if rules.contains_key("max_reserved") {
+        rules.entry("overrun").or_insert("600s");
     }
 }

@@ -32,6 +32,15 @@ impl Ledger {
                     self.jobs.entry(id).and_modify(|known| known.may_be_gone = true);
                 }
             }
+            OperatorAction::Release { .. } => {
+                let least = if is_conditional { 0 } else { held.len() };
+                let range = least as u64..=(held.len() + late.len()) as u64;
+                assert!(range.contains(&outcome.changed), "{outcome:?} of {held:?}");
+                let now = self.now;
+                let taken = self.jobs.iter_mut().filter(|(id, _)| held.contains(id));
+                let holders = taken.filter_map(|(_, known)| known.holder.as_mut());
+                return holders.take(outcome.changed as usize).for_each(|it| it.until = now);
+            }
             OperatorAction::Kick { jobs } => {
                 for id in jobs {
                     self.jobs.entry(*id).and_modify(|known| known.not_before = LogicalTime(0));
