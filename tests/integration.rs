@@ -45,6 +45,8 @@ mod fence;
 #[cfg(feature = "all-tests")]
 mod frameworks;
 #[cfg(feature = "all-tests")]
+mod holding;
+#[cfg(feature = "all-tests")]
 mod import;
 #[cfg(feature = "all-tests")]
 mod interfaces;

@@ -11,7 +11,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Command;
@@ -20,7 +20,7 @@ use std::thread;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::switch::{Switch, Way, inside};
-use crate::{Random, run};
+use crate::{Client, Random, run};
 
 /// The most attempts to find free addresses: clusters that start at the same time may choose the same.
 const ATTEMPTS_MAX: usize = 20;
@@ -112,6 +112,31 @@ impl Hosts {
     /// A command that runs `program` in the network of a host.
     pub fn command(&self, host: u8, program: &Path) -> Command {
         self.0.command(host, program)
+    }
+
+    /// Connects from a host to `address`.
+    ///
+    /// # Errors
+    ///
+    /// The error of the system.
+    pub fn connect(&self, host: u8, address: SocketAddr) -> io::Result<Client> {
+        open_in(&self.cables().namespace(host), || Client::to(address))
+    }
+
+    /// Drops all packets between two hosts without an error, or stops doing so.
+    ///
+    /// # Errors
+    ///
+    /// The rule is refused.
+    pub fn set_cut(&self, one: u8, other: u8, is_cut: bool) -> Result<(), String> {
+        let verb = if is_cut { "add" } else { "del" };
+        self.cables().rule(verb, one, other, Cut::Silent)?;
+        self.cables().rule(verb, other, one, Cut::Silent)
+    }
+
+    fn cables(&self) -> &Cables {
+        let Network::Cables(cables) = &self.0 else { unreachable!("hosts have cables") };
+        cables
     }
 }
 
