@@ -28,6 +28,7 @@ mod running_digest;
 mod session;
 mod shaping;
 mod table;
+mod time_share;
 mod times;
 pub(crate) mod transfers;
 mod tube;
@@ -67,7 +68,7 @@ pub(crate) use self::lapses::{Lapse, Lapses};
 use self::losses::Losses;
 pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
-pub(crate) use self::pool::{PersistedPool, Pool, Shaped};
+pub(crate) use self::pool::{PersistedPool, Pool, Shaped, Sharing};
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
 #[cfg(test)]
@@ -79,6 +80,7 @@ pub use self::session::KEPT_OUTCOMES_MAX;
 pub(crate) use self::session::{BlockedBy, Lease, Leases, PersistedSession, Session, SessionState};
 pub(crate) use self::shaping::{Pace, PersistedShaping};
 pub(crate) use self::table::{Recorded, Table};
+pub(crate) use self::time_share::{Account, RunTimes, VirtualClock};
 use self::times::PendingTimes;
 pub(crate) use self::tube::{Contended, PersistedTube, Tube, Waiter, firsts_of_incarnations};
 
