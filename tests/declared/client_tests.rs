@@ -226,7 +226,7 @@ fn a_wildcard_never_reaches_a_tube_that_has_an_exception() {
     scene.until_voting(1);
     for (wildcard, exception, logged) in [
         ("coalesce = true", "coalesce = 'perhaps'", "wait for those of c.keep"),
-        ("coalesce = true", "weight = 2", "declared rules of c.keep"),
+        ("coalesce = true", "burst = 2", "declared rules of c.keep"),
         ("coalesce = true", "max_jobs = 9", "pattern=c.*"),
         ("", "", "max_jobs=\"\""),
     ] {

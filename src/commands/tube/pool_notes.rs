@@ -20,16 +20,23 @@ pub(super) async fn of_jobs(member: &Member, tubes: &TubePattern) {
     }
 }
 
-/// Explains the limits of each pool which `tubes` matches or feeds.
+/// Explains the own rules of each pool which `tubes` matches or feeds.
 pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern) {
     for pool in pools_of(all, tubes) {
-        let is_limit = |key| ["max_reserved", "rate"].contains(&key);
+        let is_limit = |key: &str| ["max_reserved", "rate"].contains(&key);
         for limit in effective(all, pool).iter().filter(|it| is_limit(it.key) && it.value != OFF) {
             say(&format!(
                 "note: the pattern '{}' matches {pool}, which is the pool of {}. So its {} limits the whole pool\n",
                 limit.pattern,
                 patterns_of(all, pool).unwrap_or_default(),
                 limit.key
+            ));
+        }
+        let own = all.iter().filter(|it| it.pattern == *pool).flat_map(|it| &it.values);
+        let mut others = own.filter(|(key, _)| !is_limit(key) && *key != "share");
+        if others.any(|(_, value)| value != OFF) {
+            say(&format!(
+                "note: {pool} is a pool. Except for max_reserved, rate and share, its rules do not apply to the pool's tubes\n"
             ));
         }
     }

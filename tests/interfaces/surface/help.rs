@@ -5,6 +5,9 @@ use super::{Surface, run};
 /// The commands that the help does not list.
 const HIDDEN_COMMANDS: [&str; 1] = ["pages"];
 
+/// Flags that a release listed in its help, and that are still accepted.
+const HIDDEN_FLAGS: [&str; 1] = ["tube set --inherit"];
+
 /// A line `COMMAND WORD` for each flag, alias and variable. The server's own flags are those of `beanpole`.
 pub(super) fn describe() -> Surface {
     let mut surface = Surface::new();
@@ -14,6 +17,8 @@ pub(super) fn describe() -> Surface {
     let listed =
         help.lines().filter_map(|line| line.strip_prefix("  beanpole ")?.split(' ').next());
     listed.chain(HIDDEN_COMMANDS).for_each(|command| describe_command(command, &mut surface));
+    let is_accepted = |line: &&str| run(&format!("{line} -h")).code == Some(0);
+    surface.extend(HIDDEN_FLAGS.into_iter().filter(is_accepted).map(str::to_owned));
     surface
 }
 
