@@ -304,6 +304,16 @@ impl Model {
         self.jobs.iter().position(is_held)
     }
 
+    /// Returns the words of the command.
+    fn release(&mut self, at: usize, priority: u32, delay: u64) -> String {
+        let job = &mut self.jobs[at];
+        let delayed = State::Delayed { until: self.now + delay * 1000 };
+        job.state = if delay == 0 { State::Ready } else { delayed };
+        (job.priority, job.delay) = (priority, delay);
+        self.end_delivery(at);
+        format!("release {} {priority} {delay}", self.jobs[at].id)
+    }
+
     fn kick(&mut self, tube: &str, bound: usize) -> usize {
         let place = |job: &Job| match job.state {
             State::Buried { order } => Some((0, order, 0)),
@@ -379,20 +389,8 @@ fn command(model: &mut Model, random: &mut Random, by: u64) -> Option<String> {
                     (job.state, job.priority) = (State::Buried { order }, 1);
                     (format!("bury {id} 1"), "BURIED".to_owned())
                 }
-                12 => {
-                    let now = model.now;
-                    let job = &mut model.jobs[at];
-                    (job.state, job.priority) = (State::Delayed { until: now + 2000 }, 1);
-                    job.delay = 2;
-                    model.end_delivery(at);
-                    (format!("release {id} 1 2"), "RELEASED".to_owned())
-                }
-                13 => {
-                    let job = &mut model.jobs[at];
-                    (job.state, job.priority, job.delay) = (State::Ready, 2, 0);
-                    model.end_delivery(at);
-                    (format!("release {id} 2 0"), "RELEASED".to_owned())
-                }
+                12 => (model.release(at, 1, 2), "RELEASED".to_owned()),
+                13 => (model.release(at, 2, 0), "RELEASED".to_owned()),
                 _ => {
                     let by_client = random.one_in(2);
                     match by_client {
