@@ -1,6 +1,7 @@
 //! Outages in which the application's database was slow, replayed through an agent while the leader is killed.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -72,7 +73,8 @@ impl Sale {
         waits.sort_unstable();
         assert_eq!(waits.len(), put_at.len(), "{pool}: the quiet shop has a backlog");
         let [median, p99, longest] = [50, 99, 100].map(|it| waits[(waits.len() - 1) * it / 100]);
-        println!("| {pool} | {} jobs | {median:.2?} | {p99:.2?} | {longest:.2?} |", waits.len());
+        let row = format!("| {pool} | {median:.2?} | {p99:.2?} | {longest:.2?} |");
+        writeln!(std::io::stderr(), "{row}").expect("stderr is open");
         assert!(median < Duration::from_millis(1500), "{pool}");
         let time = |is_first: bool| -> Duration {
             let own = runs
@@ -185,6 +187,7 @@ fn a_quiet_shop_keeps_up_during_a_sale_with_more_loud_shops_than_workers() {
         set(&cluster, &format!("{pool}.0"), &[&format!("weight={weight}")]);
     }
     let agent = agent_before(&cluster);
+    println!("| Pool | Median wait of the quiet shop | p99 | Longest |");
     thread::scope(|scope| {
         for sale in &SALES {
             scope.spawn(|| sale.check(&agent));
