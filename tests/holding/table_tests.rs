@@ -22,6 +22,10 @@ const LEASE: u64 = 10;
 /// How much later than expected a job may return, seconds. All cases share the machine.
 const MARGIN: u64 = 6;
 
+/// More would overload two cores. A server that is overloaded from its start extends the leases of its sessions, so
+/// this test also needs a machine that is otherwise idle.
+const CASES_AT_ONCE: usize = 32;
+
 const STEP: Duration = Duration::from_millis(200);
 
 const ROLES: [Role; 4] = [Role::Producer, Role::Worker, Role::BatchConsumer, Role::PollingConsumer];
@@ -61,7 +65,11 @@ fn a_job_stays_with_its_worker_until_its_ttr_unless_the_worker_is_known_to_be_go
     let rows = ROLES.into_iter().flat_map(|role| FAULTS.map(|fault| (role, fault)));
     let cases: Vec<Case> =
         rows.flat_map(|(role, fault)| ROUTES.map(|route| Case { role, fault, route })).collect();
-    let Some(cells) = play_all(&cases, |case, place| case.play(place)) else { return };
+    let play = |cases| play_all(cases, |case: &Case, place| case.play(place));
+    let Some(cells) = cases.chunks(CASES_AT_ONCE).map(play).collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    let cells = cells.concat();
     println!("The fault is at {FAULT_AT} s, the thaw at {THAW_AT} s, and the TTR ends at {TTR} s.");
     print_row("", ROUTES.iter().map(|route| format!("{route:?}")));
     for (cases, cells) in cases.chunks(ROUTES.len()).zip(cells.chunks(ROUTES.len())) {
