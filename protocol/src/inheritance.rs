@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use crate::tube_pattern::TubePattern;
 use crate::tube_rules::{RuleKey, TubeRule, TubeRules};
 
-/// The `overrun` that `max_reserved` and `schedule` imply. Without one, a slow job would run beside itself.
+/// The `overrun` that `max_reserved` and `schedule` imply. Without one, a slow job would run beside itself. The
+/// `max_reserved` of a pool gives the pool's `overrun` to all its tubes.
 const OVERRUN_IMPLIED: TubeRule = TubeRule::Overrun(600);
 
 /// A rule of a tube, which may be `off`.
@@ -22,9 +23,31 @@ pub struct EffectiveRule<'a> {
     pub is_implied: bool,
 }
 
-/// The rules of a tube. `matching` has the patterns that match it, highest precedence first. `inherits` says whether
-/// the cluster has reached the level for that.
+/// The rules of a tube. `matching` has the patterns that match it, and `all` has every pattern, both with the highest
+/// precedence first. `inherits` says whether the cluster has reached the level for that.
 pub fn effective_rules<'a>(
+    matching: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
+    all: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
+    inherits: bool,
+) -> Vec<EffectiveRule<'a>> {
+    let mut found = set_rules(matching, inherits);
+    if inherits && find(&found, RuleKey::Overrun).is_none() {
+        let pool = found.iter().find_map(|it| pool_named(&it.rule));
+        let of_pool = || {
+            let pool = pool?;
+            let own = set_rules(all.filter(|(pattern, _)| pattern.matches(pool)), inherits);
+            let limit = own.iter().find(|it| matches!(it.rule, TubeRule::MaxReserved(_)))?;
+            Some(find(&own, RuleKey::Overrun).cloned().unwrap_or_else(|| implied_by(limit)))
+        };
+        let limit = found.iter().find(|it| implies_overrun(&it.rule));
+        let implied = limit.map(implied_by).or_else(of_pool);
+        found.extend(implied.map(|it| EffectiveRule { is_implied: true, ..it }));
+    }
+    found
+}
+
+/// The rules that the matching patterns set.
+fn set_rules<'a>(
     matching: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
     inherits: bool,
 ) -> Vec<EffectiveRule<'a>> {
@@ -32,20 +55,25 @@ pub fn effective_rules<'a>(
     for (rank, (pattern, rules)) in matching.enumerate().take_while(|it| inherits || it.0 == 0) {
         let settled = found.len();
         for rule in rules.iter() {
-            let is_settled = found[..settled].iter().any(|it| it.rule.group() == rule.group());
+            let is_settled = find(&found[..settled], rule.group()).is_some();
             if rank == 0 || rule.is_inheritable() && !is_settled {
                 found.push(EffectiveRule { rule: rule.clone(), pattern, is_implied: false });
             }
         }
     }
-    if inherits
-        && found.iter().all(|it| it.rule.group() != RuleKey::Overrun)
-        && let Some(limit) = found.iter().find(|it| implies_overrun(&it.rule))
-    {
-        let pattern = limit.pattern;
-        found.push(EffectiveRule { rule: OVERRUN_IMPLIED, pattern, is_implied: true });
-    }
     found
+}
+
+fn find<'a, 'b>(rules: &'b [EffectiveRule<'a>], group: RuleKey) -> Option<&'b EffectiveRule<'a>> {
+    rules.iter().find(|it| it.rule.group() == group)
+}
+
+fn implied_by<'a>(limit: &EffectiveRule<'a>) -> EffectiveRule<'a> {
+    EffectiveRule { rule: OVERRUN_IMPLIED, pattern: limit.pattern, is_implied: true }
+}
+
+fn pool_named(rule: &TubeRule) -> Option<&str> {
+    if let TubeRule::Pool(name) = rule { Some(name.as_str()) } else { None }
 }
 
 /// Those of the [`effective_rules`] that are not `off`.
@@ -59,7 +87,9 @@ pub fn exemptions(all: &[(&TubePattern, &TubeRules)]) -> Vec<Vec<TubeRule>> {
     let mut added = vec![Vec::new(); all.len()];
     // A pattern needs no exemption that it inherits, so the least specific one goes first.
     for (at, &(pattern, own)) in all.iter().enumerate().rev() {
-        let is_limited = own.iter().any(implies_overrun);
+        let pool = own.pool().and_then(|pool| all.iter().find(|it| it.0.matches(pool.as_str())));
+        let is_limited = own.iter().any(implies_overrun)
+            || pool.is_some_and(|(_, rules)| rules.max_reserved().is_some());
         let mut settled: BTreeSet<_> = own.iter().map(TubeRule::group).collect();
         let mut needed = Vec::new();
         let lower = all.iter().zip(&added).skip(at + 1);
@@ -140,10 +170,17 @@ mod tests {
             ("a max_reserved=1; * overrun=1h", "max_reserved=1 overrun=1h"),
             ("a max_reserved=1; * overrun=off", "max_reserved=1"),
             ("a max_reserved=off; * max_reserved=1", ""),
+            ("a pool=p; p max_reserved=9", "pool=p overrun=10m"),
+            ("a pool=p; p max_reserved=9 overrun=1h", "pool=p overrun=1h"),
+            ("a pool=p; p max_reserved=9 overrun=off", "pool=p"),
+            ("a pool=p overrun=off; p max_reserved=9", "pool=p"),
+            ("a pool=p; p overrun=1h", "pool=p"),
         ] {
             let book = book(matching);
             let of = |inherits| {
-                rules_in_force(&effective_rules(book.iter().map(|it| (&it.0, &it.1)), inherits))
+                let all = book.iter().map(|it| (&it.0, &it.1));
+                let matching = all.clone().filter(|it| it.0.matches("a"));
+                rules_in_force(&effective_rules(matching, all, inherits))
             };
             assert_eq!(text(&of(true)), expected, "{matching}");
             assert_eq!(of(false), book[0].1.iter().filter(|it| !it.is_off()).cloned().collect());

@@ -31,8 +31,10 @@ fn a_limit_or_a_schedule_alone_keeps_a_slow_job_with_one_worker() {
     set(&cluster, "limited", &["max_reserved=1"]);
     set(&cluster, "report", &["schedule=0 0 29 2 *"]);
     set(&cluster, "exempt", &["max_reserved=1", "overrun=off"]);
-    let found = ["limited", "report", "exempt"].map(|tube| runs_twice(&cluster, tube));
-    assert_eq!(found, [false, false, true]);
+    set(&cluster, "shop.*", &["pool=shop"]);
+    set(&cluster, "shop", &["max_reserved=9"]);
+    let found = ["limited", "report", "shop.a", "exempt"].map(|tube| runs_twice(&cluster, tube));
+    assert_eq!(found, [false, false, false, true]);
     assert!(tube(&cluster, &["show", "limited"]).contains("10m (implied)"));
 }
 

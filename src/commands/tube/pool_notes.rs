@@ -51,21 +51,6 @@ pub(super) fn of_unused_share(all: &[PatternRules], tubes: &TubePattern) {
     }
 }
 
-/// Warns if a pool of `tubes` has `max_reserved`, which implies no `overrun` for the pool's other tubes.
-pub(super) fn of_missing_overrun(all: &[PatternRules], tubes: &TubePattern) {
-    let is_limited = |pool: &&String| in_force(all, pool).contains_key("max_reserved");
-    for pool in pools_of(all, tubes).into_iter().filter(is_limited) {
-        let lacks =
-            |it: &&PatternRules| effective(all, &it.pattern).iter().all(|it| it.key != "overrun");
-        let lacking: Vec<_> = all.iter().filter(lacks).cloned().collect();
-        if let Some(patterns) = patterns_of(&lacking, pool) {
-            say(&format!(
-                "note: slow jobs can still exceed the max_reserved of {pool}, until you set overrun for {patterns}\n"
-            ));
-        }
-    }
-}
-
 fn pools(all: &[PatternRules]) -> impl Iterator<Item = &String> {
     all.iter().filter_map(|it| it.values.get("pool")).filter(|pool| *pool != OFF)
 }

@@ -113,7 +113,6 @@ impl Set {
         self.warn_of_remaining(&after);
         self.note_skipped_jobs();
         pool_notes::of_unused_share(&after, tubes);
-        pool_notes::of_missing_overrun(&after, tubes);
         let own = after.iter().filter(|it| it.pattern == tubes.as_str());
         own.flat_map(|it| rule_warnings(it, &after))
             .for_each(|it| say(&format!("warning: {it}\n")));

@@ -28,8 +28,10 @@ pub struct SourcedRule {
 
 /// The rules of a tube, or those that a pattern has and inherits.
 pub fn effective(all: &[PatternRules], tubes: &str) -> Vec<SourcedRule> {
-    let matching: Vec<_> = all.iter().filter(|it| it.matches(tubes)).filter_map(parsed).collect();
-    let rules = effective_rules(matching.iter().map(|it| (&it.0, &it.1)), inherits(all));
+    let book: Vec<_> = all.iter().filter_map(parsed).collect();
+    let book = book.iter().map(|(pattern, rules)| (pattern, rules));
+    let matching = book.clone().filter(|(pattern, _)| pattern.matches(tubes));
+    let rules = effective_rules(matching, book, inherits(all));
     let sourced = rules.into_iter().map(|it| SourcedRule {
         key: it.rule.key(),
         value: it.rule.value(),

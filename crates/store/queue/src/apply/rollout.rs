@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use beanpole_protocol::{INHERITANCE_LEVEL, TubePattern, TubeRules};
+use beanpole_protocol::{INHERITANCE_LEVEL, TubeName, TubePattern, TubeRules};
 
 use crate::ids::TubeId;
 use crate::level::Level;
@@ -35,23 +35,32 @@ impl Queue {
     }
 
     /// Lets tubes inherit rules. Each keeps those that it has, and can only gain an implied `overrun`.
-    ///
-    /// That happens once, and changes no index, so all tubes get it in this entry.
     pub(super) fn begin_inheriting_rules(&mut self, work: &mut Work) {
         self.continue_rollout(u32::MAX, work);
         self.rule_book.begin_inheriting();
-        if !self.has_rule(|rules| rules.max_reserved().is_some() || rules.schedule().is_some()) {
-            return;
+        if self.has_rule(|rules| rules.max_reserved().is_some() || rules.schedule().is_some()) {
+            self.update_overruns(|rules| rules.overrun().is_none());
         }
-        let lacking =
-            self.tubes.iter().filter(|(_, it)| it.rules.is_some() && it.overrun().is_none());
-        for id in lacking.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let rules = self.current_rules(id);
+    }
+
+    /// Updates the implied `overrun` of the selected tubes. That is rare and changes no index, so all get it in this entry.
+    fn update_overruns(&mut self, is_selected: impl Fn(&TubeRules) -> bool) {
+        let selected =
+            self.tubes.iter().filter(|(_, it)| it.rules.as_deref().is_some_and(&is_selected));
+        for id in selected.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let (overrun, rules) = (self.tube(id).overrun(), self.current_rules(id));
             if rules != self.tube(id).rules {
                 self.tube_mut(id).rules = rules;
                 self.places(id).watch_overdue();
+                self.note_overrun_cut(id, overrun);
             }
         }
+    }
+
+    /// The `overrun` that a pool's `max_reserved` implies for its tubes.
+    fn overrun_of_pool(&self, pool: &TubeName) -> Option<u32> {
+        let rules = self.rule_book.rules_of(pool);
+        rules.max_reserved().and(rules.overrun()).copied().filter(|_| self.rule_book.inherits())
     }
 
     /// Changes the rules of a pattern.
@@ -69,6 +78,10 @@ impl Queue {
         }
         // Rarely needed: the leader waits for the end of one rollout before it proposes the next.
         self.continue_rollout(u32::MAX, work);
+        let pools = self.rules_in_use().filter_map(TubeRules::pool);
+        let pools = pools.filter(|pool| pattern.matches(pool.as_str()));
+        let mut pools: BTreeMap<_, _> =
+            pools.map(|pool| (pool.clone(), self.overrun_of_pool(pool))).collect();
         if !self.rule_book.change(pattern, rules, minute) {
             return;
         }
@@ -76,6 +89,11 @@ impl Queue {
         self.running_digest.add_rules(digest::of_text(pattern.as_str()), digest::of_text(&text));
         self.rollout = Some(Rollout { pattern: pattern.clone(), previous, reached: None });
         self.open_pools(&BTreeMap::new());
+        // The rollout reaches only the tubes that match, but a pool's limit concerns all of its tubes.
+        pools.retain(|pool, before| self.overrun_of_pool(pool) != *before);
+        if !pools.is_empty() {
+            self.update_overruns(|rules| rules.pool().is_some_and(|it| pools.contains_key(it)));
+        }
         let moves = if self.level >= Level::SLICED_ROLLOUT { work.moves_left } else { u32::MAX };
         self.continue_rollout(moves, work);
     }

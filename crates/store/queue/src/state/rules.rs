@@ -219,7 +219,7 @@ impl RuleBook {
             matching.extend(previous.as_deref().map(|rules| (changed, rules)));
             matching.sort_by_cached_key(|(pattern, _)| pattern.precedence());
         }
-        rules_in_force(&effective_rules(matching.into_iter(), self.inherits))
+        rules_in_force(&effective_rules(matching.into_iter(), self.rules(), self.inherits))
     }
 
     /// The patterns with their own rules.

@@ -60,7 +60,10 @@ fn the_rise_changes_the_rules_of_no_tube_except_for_an_implied_overrun() {
         TUBES.iter().for_each(|tube| _ = player.line(&format!("1 watch {tube}")));
         let expected = TUBES.map(|tube| {
             let mut rules = shared(&player.queue, tube).as_deref().cloned().unwrap_or_default();
-            if rules.max_reserved().is_some() && rules.overrun().is_none() {
+            let pool = rules.pool().map(|it| player.queue.rule_book.rules_of(it));
+            let is_limited =
+                rules.max_reserved().or(pool.as_ref().and_then(|it| it.max_reserved()));
+            if is_limited.is_some() && rules.overrun().is_none() {
                 rules.set(TubeRule::Overrun(600));
             }
             text(&rules)
@@ -166,4 +169,21 @@ fn rules_after_start(records: Vec<crate::Record>) -> String {
     let parts = vec![Part::Level { level: Level::NEWEST }];
     queue.apply(&Batch { now: LogicalTime(0), parts }, &mut crate::Nobody);
     rules_for(&queue, "a")
+}
+
+#[test]
+fn the_limit_of_a_pool_keeps_the_slow_jobs_of_its_tubes_for_as_long_as_it_is_set() {
+    let mut player = play(
+        "! level 7
+         ! rules p.* pool=p max_failures=1
+         9 use p.a = 9 USING p.a
+         9 put 0 0 5 a = 9 INSERTED 1
+         1 watch p = 1 WATCHING 2
+         1 reserve = 1 RESERVED 1 a
+         ! rules p max_reserved=1
+         +60000
+         ? overdue = 1",
+    );
+    player.restore();
+    player.play("+1000\n? overdue = 1\n! rules p\n+0\n? stats-job 1 state timeouts = ready 0");
 }

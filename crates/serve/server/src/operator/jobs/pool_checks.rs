@@ -117,6 +117,6 @@ impl Book<'_> {
 
     fn effective(&self, tubes: &str) -> Vec<EffectiveRule<'_>> {
         let matching = self.all.iter().copied().filter(|(pattern, _)| pattern.matches(tubes));
-        effective_rules(matching, self.inherits)
+        effective_rules(matching, self.all.iter().copied(), self.inherits)
     }
 }
