@@ -49,6 +49,9 @@ pub struct Head {
     pub members: u32,
     /// Whether clients are connected to agents. These share the index after those of the members.
     pub has_agent: bool,
+    /// Whether agents may have the default `--fail-after`. Otherwise they wait for a member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_fast: bool,
     /// Whether clients send puts with keys.
     pub has_keys: bool,
     /// Whether an operator runs bulk commands and backups. The operator's jobs are not in the records.

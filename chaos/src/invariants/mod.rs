@@ -3,7 +3,7 @@
 //! A check reads a whole history, and uses only what is certain: an unanswered command may have had its
 //! effect or not, at any time after it was sent. `index` finds the commands for a job, `existence` counts
 //! jobs, and `ready` finds out when a job was surely ready. For all checks but those of replies, a put that
-//! was sent again with its key is one put (`repeats`).
+//! was sent again with its key is one put (`repeats`). `holding` judges the jobs of an agent that is away.
 
 mod audits;
 mod calm;
@@ -13,6 +13,7 @@ mod exits;
 mod expiry;
 mod fate;
 mod finding;
+mod holding;
 mod index;
 mod kicks;
 mod leaders;
@@ -46,6 +47,7 @@ use crate::history::{History, Topic};
 
 pub use coverage::{Exercise, coverage};
 pub use finding::{DESCRIBED_MAX, Finding, Invariant, Repeats, Violation};
+pub use holding::{Absence, Cause, Hold};
 pub use verdict::{Standing, Verdict, standing, verdict};
 
 /// All promises, in order.

@@ -3,7 +3,8 @@
 //! *Always*: the agent closes and refuses no connection, and answers no command with INTERNAL_ERROR. Without
 //! a majority, sessions survive, because their leases run in the time of the cluster. The agent gives up only
 //! after a minute without any member. Only a `reserve-job` may get that error, if its job has timed out and was deleted
-//! during a failover: its true reply needs the body, and Q11 allows no other.
+//! during a failover: its true reply needs the body, and Q11 allows no other. With `--fail-after`, so may a put, but only
+//! once there has been no majority for that long.
 //!
 //! *With a majority*: every command is answered within [`PAUSE_MAX`]. Not checked near faults that hurt half
 //! of the members, as in Q14. Faults that hurt all members one after the other count as one member at a time,
@@ -24,10 +25,13 @@ use super::Finding;
 use super::calm::is_felt;
 use super::fate::{self, NEVER};
 use super::index::{self, Connection, Index};
-use crate::history::{Command, Fault, History, Outcome, Record, Reply};
+use crate::history::{Command, Fault, Head, History, Outcome, Record, Reply};
 
 /// The longest time without a reply. P7 aims at 1.5 s, but the machine may be busy.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The default `--fail-after`, less the time before a fault in which the agent may have heard nothing.
+const OUTAGE_MIN: Duration = Duration::from_millis(4_500);
 
 /// Longer pauses are counted.
 const PAUSE_AIM: Duration = Duration::from_millis(1_500);
@@ -60,7 +64,8 @@ pub(super) fn check(history: &History) -> Finding {
             let span = (record.invoked, record.returned);
             let begun = faults.iter().copied().take_while(|fault| fault.began <= span.1);
             let felt = begun.filter(|fault| is_felt(fault, span, RECOVERY)).collect();
-            let around = Around { felt, members: history.head.members };
+            let Head { members, fails_fast, .. } = history.head;
+            let around = Around { felt, members, fails_fast };
             judge((place, record), &around, &mut tally, &mut finding);
         }
     }
@@ -94,6 +99,7 @@ struct Tally {
 struct Around<'a> {
     felt: Vec<&'a Fault>,
     members: u32,
+    fails_fast: bool,
 }
 
 fn judge(
@@ -113,6 +119,8 @@ fn judge(
         (Command::Connect, Outcome::Unknown { .. } | Outcome::NoEffect { .. }) => {
             finding.break_with("the agent took no connection".to_owned(), vec![place]);
         }
+        (Command::Put { .. }, Outcome::Replied(Reply::InternalError))
+            if around.may_fail_fast(record) => {}
         (_, Outcome::Replied(Reply::InternalError)) if !tally.without_body.contains(&place) => {
             finding.break_with("the agent does not know what happened".to_owned(), vec![place]);
         }
@@ -190,6 +198,12 @@ impl Around<'_> {
         if names.is_empty() { CALM.to_owned() } else { names.join(" and ") }
     }
 
+    /// Whether the agent may have been without a member for its `--fail-after` when it answered.
+    fn may_fail_fast(&self, record: &Record) -> bool {
+        let is_old = |fault: &&Fault| record.returned >= fault.began.after(OUTAGE_MIN);
+        self.fails_fast && !self.has_majority() && self.felt.iter().any(is_old)
+    }
+
     /// Whether more than half of the members surely worked all the time.
     fn has_majority(&self) -> bool {
         if let [only] = self.felt[..]
@@ -245,6 +259,22 @@ mod tests {
         story.ask(1, (11_000, 11_001), Command::Connect, Outcome::NoEffect { why });
         story.told(2, 11_000, put(1), Reply::InternalError);
         assert_eq!(judged(&mut story), (2, 2));
+    }
+
+    #[test]
+    fn only_a_put_may_fail_fast_and_only_after_five_seconds_without_a_majority() {
+        for (fails_fast, members, command, until, broken) in [
+            (true, &[0, 1][..], put(1), 15_000, 0),
+            (false, &[0, 1], put(1), 15_000, 1),
+            (true, &[0], put(1), 15_000, 1),
+            (true, &[0, 1], put(1), 14_000, 1),
+            (true, &[0, 1], Command::Delete { id: 1 }, 15_000, 1),
+        ] {
+            let mut story = story("freeze", members);
+            story.head().fails_fast = fails_fast;
+            story.op(1, (10_000, until), command, Reply::InternalError);
+            assert_eq!(judged(&mut story).1, broken, "{fails_fast} {members:?} {until}");
+        }
     }
 
     #[test]

@@ -3,13 +3,14 @@
 //! `bulk` is an operator who runs bulk commands and takes `backups`, through the command line (`cli`).
 //! `tenant` is a client with narrow permissions. Both have tubes of their own, so they know which jobs must be
 //! there (`inventory`), and record each comparison as an audit. `actor` runs them in threads. `admin` is an
-//! operator on another host, with a profile from `login`.
+//! operator on another host, with a profile from `login`. `hidden_rules` follows some rules through an upgrade.
 
 mod actor;
 mod admin;
 mod backups;
 mod bulk;
 mod cli;
+mod hidden_rules;
 mod inventory;
 mod tenant;
 
@@ -18,4 +19,5 @@ pub(crate) use admin::Admin;
 pub(crate) use backups::TakenBackup;
 pub(crate) use bulk::Operator;
 pub(crate) use cli::{Cli, retry};
+pub(crate) use hidden_rules::{expect_hidden_rule, set_hidden_rule};
 pub(crate) use tenant::Tenant;

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::mpsc::SyncSender;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 
 use super::options::{Live, Setup, Via};
 use crate::history::Line;
 use crate::operations::{Actor, Cli, Operator, TakenBackup, Tenant};
 use beanpole_testbed::clock::Clock;
-use beanpole_testbed::{AGENT_CERTIFICATE, Agent, Cluster};
+use beanpole_testbed::{AGENT_CERTIFICATE, Agent, Client, Cluster};
 
 /// Rules for the workload's tubes. Members evaluate them for each job, but they never apply, because the
 /// checks of the workload do not model rules.
@@ -40,6 +40,10 @@ impl Agents {
             cluster.certificates().add(&[AGENT_CERTIFICATE]).map_err(|why| anyhow!(why))?;
         }
         let start = |program: &Path, name, client| agent(live, cluster, program, (name, client));
+        // The workload's agents have no options. The others serve scripts, which cannot go on after a put in doubt.
+        let scripted = |program: &Path, name| {
+            start(program, name, name)?.without_failing_fast(program).map_err(|why| anyhow!(why))
+        };
         let (old, new) = (&*live.program, live.newest_program());
         let programs = match (live.via, &live.setup) {
             (Via::Members, _) => vec![],
@@ -54,7 +58,8 @@ impl Agents {
         if live.setup.has_tokens() {
             let gateway = |member| {
                 let log = live.out.join(format!("agent-member-{member}.log"));
-                Agent::with_token(old, cluster, APP, member..member + 1, &log)
+                Agent::with_token(old, cluster, APP, member..member + 1, &log)?
+                    .without_failing_fast(old)
             };
             let gateways = (0..cluster.member_count()).map(gateway).collect::<Result<_, _>>();
             agents.gateways = gateways.map_err(|why| anyhow!(why))?;
@@ -62,10 +67,10 @@ impl Agents {
         if live.setup != Setup::Plain {
             // With tokens, each version has a scripted client, and so joins a created cluster.
             let program = if live.setup.has_tokens() { old } else { new };
-            agents.operator = Some(start(program, "operator", "operator")?);
+            agents.operator = Some(scripted(program, "operator")?);
         }
         if live.setup.checks_when_applied() {
-            agents.tenant = Some(start(new, "mailer", "mailer")?);
+            agents.tenant = Some(scripted(new, "mailer")?);
         }
         Ok(agents)
     }
@@ -79,6 +84,11 @@ impl Agents {
         }
     }
 
+    /// A new connection with the operator's permissions.
+    pub(super) fn operator_client(&self) -> Result<Client> {
+        Ok(self.operator.as_ref().context("the run has no operator")?.client())
+    }
+
     /// Sets tube rules and starts the operator, if the run has one.
     pub(super) fn start_operator(
         &self,
@@ -88,7 +98,8 @@ impl Agents {
         lines: &SyncSender<Line>,
     ) -> Result<Option<Actor<Vec<TakenBackup>>>> {
         let Some(agent) = &self.operator else { return Ok(None) };
-        let (mut cli, client, lines) = (cli(live, cluster), agent.client(), lines.clone());
+        let (mut cli, client, lines) =
+            (cli(live.newest_program(), cluster), agent.client(), lines.clone());
         cli.tube(WORKLOAD_RULES)?;
         let races_with_clear = live.setup.checks_when_applied();
         Ok(Some(Operator { cli, client, races_with_clear, clock, lines }.start()))
@@ -103,13 +114,22 @@ impl Agents {
         lines: &SyncSender<Line>,
     ) -> Option<Actor<()>> {
         let client = self.tenant.as_ref()?.client();
-        Some(Tenant { cli: cli(live, cluster), client, clock, lines: lines.clone() }.start())
+        Some(
+            Tenant {
+                cli: cli(live.newest_program(), cluster),
+                client,
+                clock,
+                lines: lines.clone(),
+            }
+            .start(),
+        )
     }
 }
 
-fn cli(live: &Live, cluster: &Cluster) -> Cli {
+/// Runs the commands of `program` at each member in turn.
+pub(super) fn cli(program: &Path, cluster: &Cluster) -> Cli {
     let members = (0..cluster.member_count()).map(|member| cluster.data(member));
-    Cli::new(live.newest_program(), members.collect())
+    Cli::new(program, members.collect())
 }
 
 /// An agent with this name, which has the permissions of `client` if the cluster has tokens.

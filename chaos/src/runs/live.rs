@@ -177,6 +177,7 @@ fn head(live: &Live, server: String, memory_limit: Option<u64>) -> Head {
         server,
         members: live.members.into(),
         has_agent: live.via == Via::Agent,
+        fails_fast: live.via == Via::Agent,
         has_keys: true,
         has_operator: live.setup != Setup::Plain,
         has_tokens: live.setup.checks_when_applied(),

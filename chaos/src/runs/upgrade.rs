@@ -6,7 +6,7 @@
 //!
 //! An agent of each version serves a third of the clients from start to end, so both meet old, mixed and new
 //! clusters. Another agent is upgraded halfway. An operator runs bulk commands and backups, and the failover is
-//! measured in each state.
+//! measured in each state. Tubes must keep their rules when the level rises.
 //!
 //! If the released version has created the cluster, it has also made a profile, with which both versions administer
 //! the cluster in each state. At the end, that profile invites a new host.
@@ -20,9 +20,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use crate::check::Verdict;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Fault, FaultState, Line};
-use crate::operations::Admin;
+use crate::operations::{Admin, expect_hidden_rule, set_hidden_rule};
 use beanpole_testbed::{Agent, Cluster, Random, run};
 
+use super::agents::cli;
 use super::failover::terminate;
 use super::live::{Step, perform, play};
 use super::recording::record;
@@ -127,6 +128,8 @@ impl Fleet {
     ) -> Result<()> {
         let mut steps = steps.iter();
         self.administer()?;
+        let mut client = stage.agents.operator_client()?;
+        set_hidden_rule(&mut cli(&self.released, &stage.subject), &mut client)?;
         self.measure_failovers(stage, "old cluster")?;
         // One for each mixed state.
         let mut failovers = [Kind::Kill, Kind::Freeze]
@@ -162,6 +165,7 @@ impl Fleet {
             ensure!(!(is_mixed && has_risen), "the level has risen while a member is older");
         }
         self.judge_level(stage)?;
+        expect_hidden_rule(&mut cli(&self.current, &stage.subject), &mut client)?;
         self.administer()?;
         self.measure_failovers(stage, "new cluster")?;
         self.add_host(stage)

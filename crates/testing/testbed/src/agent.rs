@@ -184,6 +184,16 @@ impl Agent {
         Ok(())
     }
 
+    /// Restarts it with `--fail-after off`, so that each command of its clients has a known outcome.
+    ///
+    /// # Errors
+    ///
+    /// As [`Agent::restart_as`].
+    pub fn without_failing_fast(mut self, program: &Path) -> Result<Self, String> {
+        self.flags.push("--fail-after=off".to_owned());
+        self.restart_as(program).map(|()| self)
+    }
+
     /// Everything that it has written since its first start.
     pub fn log(&self) -> String {
         read_log(&self.log)
