@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 39] = [
+const COVERAGE: [&str; 49] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -26,6 +26,14 @@ const COVERAGE: [&str; 39] = [
     "early reply",
     "failover in time",
     "forbidden job withheld",
+    "job finished after a partition",
+    "job finished after a pause of its host",
+    "job finished after over a minute of silence",
+    "job kept after its host and the leader lost power",
+    "job kept after its host lost power",
+    "job of a killed agent freed",
+    "job of a silent agent freed at level 6",
+    "job of a silent agent freed by --lease",
     "jobs evicted",
     "joint configuration",
     "link timed out",
@@ -34,6 +42,7 @@ const COVERAGE: [&str; 39] = [
     "lookup failed",
     "member replaced",
     "op deferred",
+    "overdue job of a silent agent freed",
     "pipelined round",
     "pool round",
     "prediction confirmed",
@@ -52,6 +61,7 @@ const COVERAGE: [&str; 39] = [
     "session opened with its commands",
     "slow round",
     "snapshot installed",
+    "time shared evenly",
     "torn log tail",
     "transfer round",
     "visitors round",

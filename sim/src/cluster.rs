@@ -9,18 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use beanpole_client::{Credentials, Security};
+use beanpole_client::{Credentials, Options, Security};
+use beanpole_datadir::FIRST_MEMBER;
 use beanpole_declared::Peers;
 use beanpole_link::Secret;
 use beanpole_protocol::admin::{
-    Administrator, ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request,
+    Administrator, ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request, RulesChange,
 };
+use beanpole_queue::Level;
 use beanpole_raft::{CheckpointLimits, Timing};
 use beanpole_server::access::Names;
 use beanpole_server::{Address, BoundServer, ClusterConfig, Restart, ServerError, Settings};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_testing::sim::SimDisk;
+use beanpole_wal::Owner;
+use beanpole_wal::identity::DataDirectory;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -31,6 +36,7 @@ pub use crate::declared::DATA_DIR;
 use crate::world::{self, Ending, Machine, OUTSIDE, Process, dns, network, observer, sleep};
 
 /// The machines beside those of members.
+pub const SILENT_AGENT: usize = 5;
 pub const DRAINED_AGENT: usize = 6;
 pub const POOL_AGENT: usize = 7;
 pub const AGENT: usize = 8;
@@ -56,6 +62,26 @@ pub struct Setup {
     pub checkpoints: CheckpointLimits,
     /// Members end for a repair, and the run has to start them again. Otherwise they only report damage.
     pub repairs: bool,
+    /// The cluster begins at the level of the last release, and stays there unless its upgrade is finished.
+    pub is_at_level_6: bool,
+}
+
+/// The options of an agent.
+#[derive(Clone, Copy, Debug)]
+pub struct AgentFlags {
+    /// `NAME TOKEN`.
+    pub token: Option<&'static str>,
+    /// `--lease`, seconds.
+    pub lease: Option<u64>,
+    pub fail_after: Option<Duration>,
+}
+
+impl AgentFlags {
+    /// Those of `beanpole agent` without options.
+    pub const DEFAULT: Self =
+        Self { token: None, lease: None, fail_after: Some(Duration::from_secs(5)) };
+    /// With `--fail-after off`, each command of a script has a known outcome.
+    pub const PATIENT: Self = Self { fail_after: None, ..Self::DEFAULT };
 }
 
 impl Setup {
@@ -68,6 +94,7 @@ impl Setup {
             fsync_millis: 1..3,
             hot_bytes_max: None,
             repairs: false,
+            is_at_level_6: false,
             checkpoints: CheckpointLimits { log_bytes_min: 256 << 20, replay_ops_max: 1_000_000 },
         }
     }
@@ -116,8 +143,11 @@ impl Cluster {
     /// Starts the first member, and adds others until there are `voters`.
     pub async fn start(setup: Setup, voters: usize) -> Result<Rc<Self>> {
         let cluster = Self::new(setup);
+        if cluster.setup.is_at_level_6 {
+            begin_old_directory(cluster.hosts[0].machine.disk())?;
+        }
         cluster.spawn(0);
-        if cluster.setup.members > 1 {
+        if cluster.setup.members > 1 && !cluster.setup.is_at_level_6 {
             cluster.until_waiting(0).await?;
             cluster.order(0, Request::Init).await?;
         }
@@ -127,7 +157,15 @@ impl Cluster {
             cluster.order(0, Request::Add { address: cluster.member_address(member) }).await?;
             cluster.until_serving(member).await?;
         }
+        cluster.expect_first_level().await?;
         Ok(cluster)
+    }
+
+    /// Checks that the cluster is at the level that its setup asks for.
+    pub async fn expect_first_level(&self) -> Result<()> {
+        let wanted = if self.setup.is_at_level_6 { Level::FLOOR } else { Level::NEWEST };
+        let is_there = async || self.status(0).await?.level.filter(|it| *it == wanted.0).map(drop);
+        until(&format!("level {}", wanted.0), is_there).await
     }
 
     pub fn members(&self) -> Vec<usize> {
@@ -253,18 +291,18 @@ impl Cluster {
         }
     }
 
-    /// Starts an agent for all members. `token` is `NAME TOKEN`.
-    pub async fn start_agent(&self, machine: usize, token: Option<&str>) -> Result<()> {
-        self.start_agent_with(machine, token, None, std::future::pending()).await
+    /// Starts a [patient](AgentFlags::PATIENT) agent for all members. `token` is `NAME TOKEN`.
+    pub async fn start_agent(&self, machine: usize, token: Option<&'static str>) -> Result<()> {
+        let flags = AgentFlags { token, ..AgentFlags::PATIENT };
+        self.start_agent_with(machine, flags, std::future::pending()).await
     }
 
-    /// Like [`Self::start_agent`], with `--fail-after`. The agent drains and exits when `drain` completes.
+    /// Starts an agent for all members. When `drain` completes, it drains without a time limit, and exits.
     pub async fn start_agent_with(
         &self,
         machine: usize,
-        token: Option<&str>,
-        fail_after: Option<Duration>,
-        drain: impl Future<Output = Duration> + Send + 'static,
+        AgentFlags { token, lease, fail_after }: AgentFlags,
+        drain: impl Future<Output = ()> + Send + 'static,
     ) -> Result<()> {
         let members: Vec<_> = self.members().iter().map(|it| self.name(*it, CLIENT_PORT)).collect();
         let mut security = Security::default();
@@ -274,10 +312,12 @@ impl Cluster {
         let running = Running::new(&self.hosts[machine].machine, None);
         let started = running.process.spawn(async move {
             let (listener, _) = Listener::bind(&address(machine).to_string()).await?;
-            let client = beanpole_client::Client::for_proxy(Default::default(), fail_after)?;
+            let mut options = Options::default();
+            options.lease = lease.map_or(options.lease, Duration::from_secs);
+            let client = beanpole_client::Client::for_proxy(options, fail_after)?;
             client.set_security(security);
             client.set_members(&members)?;
-            let (drain, stop) = (Box::pin(drain), Box::pin(std::future::pending()));
+            let (drain, stop) = (Box::pin(drain.map(|()| None)), Box::pin(std::future::pending()));
             beanpole_system::task::spawn(async move {
                 beanpole_agent::serve(listener, client, Arc::default(), drain, stop).await;
                 Process::current().end(Ending::Kill);
@@ -354,6 +394,14 @@ impl Cluster {
         };
         let done = until("a request to succeed", attempt).await;
         done.with_context(|| format!("{request:?} got {last:?}"))
+    }
+
+    /// Sets `KEY=VALUE` rules.
+    pub async fn set_rules(&self, pattern: &str, rules: &[&str]) -> Result<()> {
+        let values = rules.iter().filter_map(|rule| rule.split_once('='));
+        let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let request = Request::ChangeRules(RulesChange { pattern: pattern.to_owned(), values });
+        self.order_at(&self.members(), request).await.map(drop)
     }
 
     pub async fn status(&self, member: usize) -> Option<ClusterStatus> {
@@ -444,6 +492,15 @@ impl Running {
         let (administrator, stop) = Default::default();
         Self { process: Process::new(machine), administrator, stop, names, peers: None }
     }
+}
+
+/// Leaves what the last release writes before its log. A server that finds this waits a day before it raises the level.
+fn begin_old_directory(disk: SimDisk) -> Result<()> {
+    let owner = Owner { cluster: world::within(1..u64::MAX).into(), member: FIRST_MEMBER };
+    let mut directory = DataDirectory::open(Arc::new(disk), DATA_DIR.as_ref(), owner, false)?;
+    directory.raise_format(Level::FLOOR.0)?;
+    directory.raise_incarnation()?;
+    Ok(())
 }
 
 /// Where the member or agent on this machine accepts clients.

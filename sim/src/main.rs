@@ -2,8 +2,8 @@
 //!
 //! `world` replaces sockets, disks, clocks, threads and random numbers, and `cluster` runs members in it. A seed
 //! chooses a `plan`, whose `run` has `faults`, `failover` checks, the workload and the checks of `beanpole_chaos`,
-//! and `actors` for the other features. `scenarios` are scripts for known cases. `single` judges one run, and `batch`
-//! many.
+//! `actors` for the other features, and a `trial` of the holding rule. `scenarios` are scripts for known cases. `single`
+//! judges one run, and `batch` many.
 
 #[cfg(not(beanpole_sim))]
 compile_error!("build the simulation with sim/run, which sets its compiler flags");
@@ -19,6 +19,7 @@ mod plan;
 mod run;
 mod scenarios;
 mod single;
+mod trial;
 mod world;
 
 use std::ops::RangeInclusive;

@@ -4,6 +4,7 @@ use beanpole_raft::CheckpointLimits;
 
 use crate::cluster::Setup;
 use crate::faults::Kind;
+use crate::trial::{Mishap, Trial};
 use crate::world::{Ending, once_in, pick, within};
 
 #[derive(Debug)]
@@ -28,6 +29,12 @@ pub struct Plan {
     pub has_transfers: bool,
     /// An agent drains and fails fast, while its workers dispatch jobs.
     pub has_deployments: bool,
+    /// The main agent has the default `--fail-after`, instead of `off`.
+    pub fails_fast: bool,
+    /// An application host falls silent during the faults, and returns after them.
+    pub early_trial: Option<Trial>,
+    /// One has a mishap after the history has ended, when the holding rule has its narrowest bounds.
+    pub late_trial: Option<Trial>,
     /// Few kinds at a time reach deeper than all of them. Some seeds have none, because the checks of delays and
     /// TTRs are lenient around a fault.
     pub faults: Vec<Kind>,
@@ -46,6 +53,7 @@ impl Plan {
                 log_bytes_min: pick(&[32 << 10, 128 << 10, 64 << 20]),
                 replay_ops_max: pick(&[200, 1_000, 100_000]),
             },
+            is_at_level_6: once_in(6),
             ..Setup::of(members)
         };
         let faults = if once_in(12) { Vec::new() } else { faults(&setup) };
@@ -66,11 +74,20 @@ impl Plan {
             has_pools: once_in(4),
             has_transfers: once_in(4),
             has_deployments: members > 1 && once_in(3),
+            fails_fast: once_in(2),
+            early_trial: once_in(5).then(|| Trial::draw(&Mishap::PASSING)),
+            late_trial: once_in(3).then(|| Trial::draw(&mishaps(members))),
             fault_millis: within(3_000..8_000),
             faults,
             setup,
         }
     }
+}
+
+/// The final ones count twice, because early trials have none of them.
+fn mishaps(members: usize) -> Vec<Mishap> {
+    let all = [&Mishap::PASSING[..], &Mishap::FINAL, &Mishap::FINAL].concat();
+    all.into_iter().filter(|it| members > 1 || *it != Mishap::PowerLossWithLeader).collect()
 }
 
 fn faults(setup: &Setup) -> Vec<Kind> {

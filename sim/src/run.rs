@@ -16,10 +16,11 @@ use tokio::task::spawn_local;
 
 use crate::actors::{self, Actors};
 use crate::client::{Outside, PATIENCE};
-use crate::cluster::{AGENT, Cluster, address};
+use crate::cluster::{AGENT, AgentFlags, Cluster, address};
 use crate::failover;
 use crate::faults::Kind;
 use crate::plan::Plan;
+use crate::trial::SilentHost;
 use crate::world::{self, Ending, now, observer, once_in, pick, sleep, within};
 
 /// The time before the first fault, milliseconds.
@@ -53,6 +54,7 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
         members: plan.setup.members as u32,
         has_agent: plan.via_agent,
         has_keys: plan.has_keys,
+        fails_fast: plan.fails_fast,
         // Actors and probes have jobs that are not in the history.
         has_operator: true,
         ..Head::default()
@@ -63,24 +65,45 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
         sleep(AGENT_DELAY).await;
     }
     let run = Rc::new(Run { plan, cluster, lines });
-    for member in run.cluster.members() {
-        spawn_local(Rc::clone(&run).sample(member));
-    }
+    let sample = |member| spawn_local(Rc::clone(&run).sample(member));
+    let samplers: Vec<_> = run.cluster.members().into_iter().map(sample).collect();
     if run.plan.via_agent || actors::need_agent(&run.plan) {
-        run.cluster.start_agent(AGENT, None).await?;
+        let flags = if run.plan.fails_fast { AgentFlags::DEFAULT } else { AgentFlags::PATIENT };
+        run.cluster.start_agent_with(AGENT, flags, std::future::pending()).await?;
     }
+    let mut silent_host = match run.plan.early_trial {
+        Some(trial) => Some(SilentHost::start(&run.cluster, trial).await?),
+        None => None,
+    };
     let (workload, clients) = run.start_clients(seed).await;
     let actors = Actors::start(&run.plan, &run.cluster, tokens.clone(), &run.lines).await?;
     run.enter(PhaseName::Warm)?;
     sleep(WARM).await;
     run.enter(PhaseName::Faults)?;
-    run.break_things().await?;
+    let strike = async {
+        let Some(host) = &mut silent_host else { return Ok(()) };
+        sleep(within(0..run.plan.fault_millis)).await;
+        host.strike(&run.cluster).await
+    };
+    tokio::try_join!(biased; run.break_things(), strike)?;
+    let faults_ended = now();
     run.enter(PhaseName::Healed)?;
     actors.finish().await?;
     sleep(HEALED).await;
     workload.stop();
     clients.await?;
-    run.end().await
+    if let Some(host) = silent_host {
+        host.judge(&run.cluster, Some(faults_ended)).await?;
+    }
+    run.end().await?;
+    samplers.iter().for_each(tokio::task::JoinHandle::abort);
+    if let Some(trial) = run.plan.late_trial {
+        trial.run(&run.cluster).await?;
+    }
+    if run.plan.has_pools && !run.plan.setup.is_at_level_6 && once_in(2) {
+        actors::share_time(&run.cluster, pick(&[1, 2]), async || Ok(())).await?;
+    }
+    run.cluster.expect_first_level().await
 }
 
 impl Run {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail, ensure};
 use tokio::sync::oneshot;
 
-use crate::client::{Client, PATIENCE, id_in};
-use crate::cluster::{AGENT, Cluster, DRAINED_AGENT, until};
+use crate::client::{Client, id_in};
+use crate::cluster::{AGENT, AgentFlags, Cluster, DRAINED_AGENT, until};
 use crate::world::{millis, observer, pick, sleep, within};
 
 /// The smallest `--fail-after`, which many faults outlast, milliseconds.
@@ -44,13 +44,14 @@ pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     auditor.put("0 0 600", "first").await?;
     auditor.expect(&format!("use {}", host.web_tube), "USING").await?;
     let (signal, signalled) = oneshot::channel();
-    let limit = host.fails_fast.then(|| Duration::from_millis(FAIL_AFTER));
+    let fail_after = host.fails_fast.then(|| Duration::from_millis(FAIL_AFTER));
     let drain = async { signalled.await.unwrap_or_default() };
-    cluster.start_agent_with(DRAINED_AGENT, None, limit, drain).await?;
+    let flags = AgentFlags { fail_after, ..AgentFlags::DEFAULT };
+    cluster.start_agent_with(DRAINED_AGENT, flags, drain).await?;
     let stop = async {
         sleep(within(500..7_000)).await;
         host.signalled_at.set(millis());
-        ensure!(signal.send(PATIENCE * 2).is_ok());
+        ensure!(signal.send(()).is_ok());
         until("the drain to end", async || (!cluster.is_running(DRAINED_AGENT)).then_some(())).await
     };
     let (puts, blocking, polling, stopped) = tokio::join!(biased; host.produce(), host.work("reserve"), host.work("reserve-with-timeout 1"), stop);

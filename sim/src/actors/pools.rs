@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::rules::set_rules;
 use crate::client::{Client, PATIENCE};
 use crate::cluster::{AGENT, Cluster, POOL_AGENT};
 use crate::world::{now, observer, pick, sleep, within};
@@ -18,7 +17,7 @@ const ROUNDS: u64 = 4;
 /// Large enough for some jobs to be evicted.
 const BODY_BYTES: usize = 900;
 
-/// A pool of two tubes, its producer, and its only worker.
+/// A pool of two tubes that shares its deliveries, its producer, and its only worker.
 pub struct Pool {
     name: String,
     producer: Client,
@@ -45,7 +44,7 @@ impl Pool {
         let (mut producer, mut forbidden) = (cluster.client(AGENT).await?, None);
         if cluster.setup.tokens_file.is_some() {
             let tube = format!("ops.forbidden.{number}");
-            set_rules(cluster, &tube, &[&format!("pool={name}")]).await?;
+            cluster.set_rules(&tube, &[&format!("pool={name}")]).await?;
             producer.expect(&format!("use {tube}"), "USING").await?;
             forbidden = Some(producer.put("0 0 600", "secret").await?);
         }
@@ -64,13 +63,13 @@ impl Pool {
         per_second: u64,
     ) -> Result<()> {
         let (rate, burst) = (format!("rate={per_second}/s"), format!("burst={BURST}"));
-        set_rules(cluster, &self.name, &[&rate, &burst]).await?;
+        cluster.set_rules(&self.name, &[&rate, &burst, "share=deliveries"]).await?;
         if std::mem::replace(&mut self.per_second, per_second) != per_second {
             self.asked.clear();
         }
         for (index, (tube, weight)) in self.tubes.iter_mut().zip(weights).enumerate() {
             let (name, pool) = (format!("{}.{index}", self.name), format!("pool={}", self.name));
-            set_rules(cluster, &name, &[&pool, &format!("weight={weight}")]).await?;
+            cluster.set_rules(&name, &[&pool, &format!("weight={weight}")]).await?;
             self.producer.expect(&format!("use {name}"), "USING").await?;
             tube.weight = weight;
             for priority in (0..ROUNDS * weight).map(|_| within(0..3)) {
@@ -157,7 +156,7 @@ pub async fn coalesce(
 ) -> Result<()> {
     let (tube, failed) = (format!("ops.once.{round}"), format!("ops.once.{round}.failed"));
     for tube in [&tube, &failed] {
-        set_rules(cluster, tube, &["coalesce=true"]).await?;
+        cluster.set_rules(tube, &["coalesce=true"]).await?;
     }
     let mut client = cluster.client(AGENT).await?;
     client.expect(&format!("use {tube}"), "USING").await?;
@@ -171,7 +170,7 @@ pub async fn coalesce(
     meanwhile().await?;
     ensure!(client.put("0 0 600", "again").await? == ready, "job {ready} was ready");
     client.expect(&format!("release {running} 0 0"), "RELEASED").await?;
-    set_rules(cluster, &tube, &["expire=1s", &format!("dead_letter={failed}")]).await?;
+    cluster.set_rules(&tube, &["expire=1s", &format!("dead_letter={failed}")]).await?;
     let deadline = now().after(PATIENCE);
     while now() < deadline {
         sleep(300).await;

@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::rules::set_rules;
 use crate::client::{Client, PATIENCE};
 use crate::cluster::{AGENT, Cluster};
 use crate::world::{now, once_in, pick, sleep, within};
@@ -14,7 +13,7 @@ const TRANSIT: u64 = 10;
 /// With `is_calm`, no member fails. Otherwise one may take an attempt with it that nobody can rule out.
 pub(super) async fn round(cluster: &Cluster, round: u32, is_calm: bool) -> Result<()> {
     let tube = format!("ops.quit.{round}");
-    set_rules(cluster, &tube, &["max_failures=1"]).await?;
+    cluster.set_rules(&tube, &["max_failures=1"]).await?;
     let mut producer = cluster.client(AGENT).await?;
     producer.expect(&format!("use {tube}"), "USING").await?;
     let mut workers = Vec::new();

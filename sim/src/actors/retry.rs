@@ -8,7 +8,6 @@ use beanpole_protocol::admin::{
 };
 
 use super::bulk::{all_of, change};
-use super::rules::set_rules;
 use crate::cluster::{AGENT, Cluster};
 use crate::world::{millis, sleep};
 
@@ -28,7 +27,7 @@ pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
 pub async fn fail_jobs(cluster: &Cluster, round: u32, count: usize) -> Result<Failed> {
     let dead_letter = format!("ops.dead.{round}");
     let rules = ["max_failures=2", "backoff=1s", &format!("dead_letter={dead_letter}")];
-    set_rules(cluster, &format!("ops.crash.{round}.*"), &rules).await?;
+    cluster.set_rules(&format!("ops.crash.{round}.*"), &rules).await?;
     let (mut client, mut jobs) = (cluster.client(AGENT).await?, BTreeMap::new());
     for number in 0..count {
         let tube = format!("ops.crash.{round}.{}", number % 2);

@@ -1,7 +1,6 @@
 //! Jobs that fail under tube rules, and a schedule.
 
 use anyhow::{Result, ensure};
-use beanpole_protocol::admin::{Request, RulesChange};
 
 use crate::cluster::{AGENT, Cluster, until};
 use crate::world::{self, observer, sleep};
@@ -10,18 +9,10 @@ const MINUTE_NANOS: u64 = 60_000_000_000;
 /// The most times that a job may come back without a counted failure, because an outage is none.
 const EXCUSED_MAX: usize = 10;
 
-/// Sets `KEY=VALUE` rules.
-pub async fn set_rules(cluster: &Cluster, pattern: &str, rules: &[&str]) -> Result<()> {
-    let values = rules.iter().filter_map(|rule| rule.split_once('='));
-    let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let request = Request::ChangeRules(RulesChange { pattern: pattern.to_owned(), values });
-    cluster.order_at(&cluster.members(), request).await.map(drop)
-}
-
 /// A worker holds a job beyond its TTR until the rule moves it to the dead-letter tube.
 pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     let (tube, failed) = (format!("ops.rules.{round}"), format!("ops.failed.{round}"));
-    set_rules(cluster, &tube, &["max_failures=2", &format!("dead_letter={failed}")]).await?;
+    cluster.set_rules(&tube, &["max_failures=2", &format!("dead_letter={failed}")]).await?;
     let mut client = cluster.client(AGENT).await?;
     client.expect(&format!("use {tube}"), "USING").await?;
     let id = client.put("0 0 1", "fails").await?;
@@ -51,7 +42,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) async fn set(cluster: &Cluster) -> Result<Self> {
-        set_rules(cluster, "ops.cron", &["schedule=* * * * *"]).await?;
+        cluster.set_rules("ops.cron", &["schedule=* * * * *"]).await?;
         Ok(Self { set_in_minute: world::wall_nanos() / MINUTE_NANOS })
     }
 

@@ -2,16 +2,20 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::rules::set_rules;
 use crate::client::Client;
 use crate::cluster::{AGENT, Cluster};
-use crate::world::{pick, sleep, within};
+use crate::world::{millis, once_in, pick, sleep, within};
 
 /// Large enough for some jobs to be evicted.
 const BODY_BYTES: usize = 900;
 
 /// The weights of the two tubes of a pool.
-const WEIGHTS: [usize; 2] = [1, 3];
+const WEIGHTS: [u64; 2] = [1, 3];
+
+/// What a pool charges for a running job from level 7, milliseconds.
+pub(super) const DEPOSIT: u64 = 5_000;
+/// The least that it charges for a finished one.
+const CHARGE_MIN: u64 = 5;
 
 pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     let wait = async || {
@@ -29,7 +33,11 @@ pub async fn overrun(
     meanwhile: impl AsyncFn() -> Result<()>,
 ) -> Result<()> {
     let tube = format!("ops.slow.{round}");
-    set_rules(cluster, &tube, &["overrun=1h", "max_reserved=1", "max_failures=1"]).await?;
+    cluster.set_rules(&tube, &["max_reserved=1", "max_failures=1"]).await?;
+    // From level 7, `max_reserved` implies `overrun`.
+    if cluster.setup.is_at_level_6 || once_in(2) {
+        cluster.set_rules(&tube, &["overrun=1h"]).await?;
+    }
     let (mut worker, mut rival) = (watcher(cluster, &tube).await?, watcher(cluster, &tube).await?);
     let slow = put(&mut worker, &tube, 1).await?;
     let next = put(&mut worker, &tube, 600).await?;
@@ -52,22 +60,25 @@ pub async fn overrun(
 }
 
 /// A worker collects the jobs of a pool, and finishes only some. Each must come from the tube with the least load.
+/// From level 7, the time of the finished jobs counts too.
 pub async fn share_workers(
     cluster: &Cluster,
     round: u32,
     meanwhile: impl AsyncFn() -> Result<()>,
 ) -> Result<()> {
     let pool = format!("ops.shared.{round}");
-    set_rules(cluster, &pool, &["share=workers"]).await?;
+    cluster.set_rules(&pool, &["share=workers"]).await?;
     let mut worker = watcher(cluster, &pool).await?;
     let (mut ready, mut held) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
     for (jobs, weight) in ready.iter_mut().zip(WEIGHTS) {
         let tube = format!("{pool}.{weight}");
-        set_rules(cluster, &tube, &[&format!("pool={pool}"), &format!("weight={weight}")]).await?;
+        cluster.set_rules(&tube, &[&format!("pool={pool}"), &format!("weight={weight}")]).await?;
         for _ in 0..7 {
             jobs.push(put(&mut worker, &tube, 3_000).await?);
         }
     }
+    // The most that the finished jobs can have cost their tube for its weight.
+    let (began, mut charged) = (millis(), 0);
     for step in 0..7 {
         if step == 4 {
             meanwhile().await?;
@@ -75,14 +86,15 @@ pub async fn share_workers(
             for id in held[1].drain(..) {
                 worker.expect(&format!("delete {id}"), "DELETED").await?;
             }
+            charged = if cluster.setup.is_at_level_6 { 0 } else { millis() - began + CHARGE_MIN };
         }
         worker.send("reserve-with-timeout 50").await?;
         let id = worker.reserved().await?;
         let chosen = ready.iter().position(|jobs| jobs.first() == Some(&id));
         let chosen = chosen.with_context(|| format!("job {id} is not the first of its tube"))?;
-        let other = 1 - chosen;
+        let load = |tube: usize| held[tube].len() as u64 * DEPOSIT / WEIGHTS[tube];
         ensure!(
-            held[chosen].len() * WEIGHTS[other] <= held[other].len() * WEIGHTS[chosen],
+            load(chosen) <= load(1 - chosen) + charged,
             "job {id} went to the tube with more load: {held:?} are held at weights {WEIGHTS:?}"
         );
         held[chosen].push(ready[chosen].remove(0));
@@ -93,14 +105,14 @@ pub async fn share_workers(
     Ok(())
 }
 
-async fn watcher(cluster: &Cluster, tube: &str) -> Result<Client> {
+pub(super) async fn watcher(cluster: &Cluster, tube: &str) -> Result<Client> {
     let mut client = cluster.client(AGENT).await?;
     client.expect(&format!("watch {tube}"), "WATCHING").await?;
     client.expect("ignore default", "WATCHING").await?;
     Ok(client)
 }
 
-async fn put(client: &mut Client, tube: &str, ttr: u32) -> Result<u64> {
+pub(super) async fn put(client: &mut Client, tube: &str, ttr: u32) -> Result<u64> {
     client.expect(&format!("use {tube}"), "USING").await?;
     client.put(&format!("0 0 {ttr}"), &"x".repeat(BODY_BYTES)).await
 }

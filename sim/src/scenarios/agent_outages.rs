@@ -8,10 +8,10 @@ use anyhow::{Result, bail, ensure};
 use tokio::sync::oneshot;
 use tokio::try_join;
 
-use super::clients::three;
+use super::clients::{holder, three};
 use crate::actors::try_put;
 use crate::client::id_in;
-use crate::cluster::{AGENT, Cluster, until};
+use crate::cluster::{AGENT, AgentFlags, Cluster, until};
 use crate::world::{millis, network, pick, shuffle, sleep, within};
 
 /// `--fail-after`, and the longest time that members take to stop serving, milliseconds.
@@ -24,9 +24,8 @@ const TUBES: [&str; 3] = ["default", "a", "b"];
 pub(super) async fn a_drain_starts_no_job_twice() -> Result<()> {
     let cluster = three().await?;
     let (signal, signalled) = oneshot::channel();
-    cluster
-        .start_agent_with(AGENT, None, None, async { signalled.await.unwrap_or_default() })
-        .await?;
+    let drain = async { signalled.await.unwrap_or_default() };
+    cluster.start_agent_with(AGENT, AgentFlags::DEFAULT, drain).await?;
     let (jobs, signalled_at) = (RefCell::new(BTreeSet::new()), Cell::new(u64::MAX));
     let (inserted, pace) = (Cell::new(0), pick(&[100, 2_000]));
     let produce = async {
@@ -59,7 +58,7 @@ pub(super) async fn a_drain_starts_no_job_twice() -> Result<()> {
         (kill_at == 0).then(|| cluster.kill(leader));
         sleep(within(0..300)).await;
         signalled_at.set(millis());
-        ensure!(signal.send(Duration::from_secs(60)).is_ok());
+        ensure!(signal.send(()).is_ok());
         sleep(within(0..3_000)).await;
         (kill_at == 1).then(|| cluster.kill(leader));
         until("the agent exits", async || (!cluster.is_running(AGENT)).then_some(())).await?;
@@ -83,14 +82,33 @@ pub(super) async fn a_drain_starts_no_job_twice() -> Result<()> {
     Ok(())
 }
 
+/// Such a worker runs its job in another thread, so its reserves do not mean that it has left the job.
+pub(super) async fn a_drain_waits_for_a_long_job_of_a_worker_that_polls() -> Result<()> {
+    let cluster = three().await?;
+    let (signal, signalled) = oneshot::channel();
+    let drain = async { signalled.await.unwrap_or_default() };
+    cluster.start_agent_with(AGENT, AgentFlags::DEFAULT, drain).await?;
+    let (mut worker, job) = holder(&cluster, AGENT, "a", 600).await?;
+    ensure!(signal.send(()).is_ok());
+    let end = millis() + 90_000;
+    while millis() < end {
+        worker.expect("reserve-with-timeout 1", "TIMED_OUT").await?;
+        sleep(within(0..500)).await;
+    }
+    worker.expect(&format!("touch {job}"), "TOUCHED").await?;
+    worker.expect(&format!("delete {job}"), "DELETED").await?;
+    until("the agent exits", async || (!cluster.is_running(AGENT)).then_some(())).await
+}
+
 /// The tube and the first word of the reply of each put, by its body.
 type Puts = RefCell<BTreeMap<String, (&'static str, String)>>;
 
 /// Also: puts are answered promptly, connections stay open, and each job is in its connection's tube.
 pub(super) async fn a_refused_put_never_appears() -> Result<()> {
     let cluster = three().await?;
-    let limit = Some(Duration::from_millis(FAIL_AFTER));
-    cluster.start_agent_with(AGENT, None, limit, std::future::pending()).await?;
+    let fail_after = Some(Duration::from_millis(FAIL_AFTER));
+    let flags = AgentFlags { fail_after, ..AgentFlags::DEFAULT };
+    cluster.start_agent_with(AGENT, flags, std::future::pending()).await?;
     let (puts, is_over) = (Puts::default(), Cell::new(false));
     let produce = async |name: &str, uses_in: u64, reconnects_in: u64| {
         let (mut client, mut tube) = (cluster.client(AGENT).await?, "default");
@@ -174,10 +192,12 @@ fn cut_off_agent(cluster: &Cluster) {
     network::change(is_meant, |way| way.is_cut = true);
 }
 
-/// The lease alone closes nothing, because it does not run while the whole cluster is down. A producer notices nothing.
-pub(super) async fn a_busy_worker_is_disconnected_after_a_minute_without_a_member() -> Result<()> {
+/// `--lease` alone closes nothing, because it does not run while the whole cluster is down. A producer notices nothing.
+pub(super) async fn a_worker_with_a_lease_is_disconnected_after_a_minute_without_a_member()
+-> Result<()> {
     let cluster = three().await?;
-    cluster.start_agent(AGENT, None).await?;
+    let flags = AgentFlags { lease: Some(10), ..AgentFlags::PATIENT };
+    cluster.start_agent_with(AGENT, flags, std::future::pending()).await?;
     let (mut worker, mut producer) = (cluster.client(AGENT).await?, cluster.client(AGENT).await?);
     producer.expect("use a", "USING").await?;
     producer.put("0 0 600", "x").await?;

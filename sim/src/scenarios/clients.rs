@@ -11,7 +11,11 @@ use crate::world::{millis, pick, sleep, within};
 
 /// Three members, of which any may lead.
 pub(super) async fn three() -> Result<Rc<Cluster>> {
-    let cluster = Cluster::start(Setup::of(3), 3).await?;
+    three_of(Setup::of(3)).await
+}
+
+pub(super) async fn three_of(setup: Setup) -> Result<Rc<Cluster>> {
+    let cluster = Cluster::start(setup, 3).await?;
     lead(&cluster, pick(&cluster.members())).await?;
     sleep(within(500..1_000)).await;
     Ok(cluster)

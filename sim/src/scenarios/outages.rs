@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, roles, three};
-use crate::actors::{TokensFile, accepts, create_token, revocation, set_rules};
+use crate::actors::{TokensFile, accepts, create_token, revocation};
 use crate::cluster::{AGENT, Cluster, Setup, until};
 use crate::world::{pick, sleep, within};
 
@@ -21,7 +21,7 @@ async fn expect_ready(cluster: &Cluster, id: u64) -> Result<()> {
 
 pub(super) async fn an_outage_longer_than_the_ttr_buries_nothing() -> Result<()> {
     let cluster = Cluster::start(Setup::of(1), 1).await?;
-    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    cluster.set_rules("*", &["max_failures=1"]).await?;
     let (_holder, id) = holder(&cluster, 0, "default", 3).await?;
     cluster.kill(0);
     sleep(4_000).await;
@@ -31,7 +31,7 @@ pub(super) async fn an_outage_longer_than_the_ttr_buries_nothing() -> Result<()>
 
 pub(super) async fn a_lost_quorum_longer_than_the_ttr_buries_nothing() -> Result<()> {
     let cluster = three().await?;
-    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    cluster.set_rules("*", &["max_failures=1"]).await?;
     let [leader, others @ ..] = roles(&cluster).await?;
     let (_holder, id) = holder(&cluster, leader, "default", 3).await?;
     others.iter().for_each(|member| cluster.set_frozen(*member, true));
@@ -42,7 +42,7 @@ pub(super) async fn a_lost_quorum_longer_than_the_ttr_buries_nothing() -> Result
 
 pub(super) async fn a_rolling_restart_under_load_buries_nothing() -> Result<()> {
     let cluster = three().await?;
-    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    cluster.set_rules("*", &["max_failures=1"]).await?;
     cluster.start_agent(AGENT, None).await?;
     let (mut behind_agent, kept) = holder(&cluster, AGENT, "default", 600).await?;
     for member in cluster.members() {
@@ -66,7 +66,7 @@ pub(super) async fn a_run_that_was_missed_in_an_outage_is_made_up_at_once() -> R
     let cluster = Cluster::start(Setup { checkpoints, ..Setup::of(3) }, 3).await?;
     cluster.client(0).await?.put("0 100 60", &"x".repeat(40_000)).await?;
     sleep(2_000).await;
-    set_rules(&cluster, "cron", &["schedule=* * * * *"]).await?;
+    cluster.set_rules("cron", &["schedule=* * * * *"]).await?;
     cluster.members().into_iter().for_each(|member| cluster.kill(member));
     sleep(60_000).await;
     cluster.members().into_iter().for_each(|member| cluster.spawn(member));

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use anyhow::{Result, ensure};
-use beanpole_protocol::admin::{CheckpointRequest, Request};
+use beanpole_protocol::admin::{CheckpointRequest, Request, SetupRequest};
 use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, lead, put, roles};
 use crate::actors::{
-    Pool, TokensFile, coalesce, overrun, restore_backup, set_rules, share_workers,
+    Pool, TokensFile, coalesce, overrun, restore_backup, share_time, share_workers,
 };
 use crate::cluster::{AGENT, Cluster, POOL_AGENT, RESTORED, Setup, TENANT_AGENT};
 use crate::faults::Kind;
@@ -16,11 +16,15 @@ use crate::world::{observer, sleep, within};
 
 /// Three members with tokens and agents, which evict jobs and purge their logs early.
 async fn start(tokens: &TokensFile) -> Result<Rc<Cluster>> {
+    start_from(tokens, Setup::of(3)).await
+}
+
+async fn start_from(tokens: &TokensFile, setup: Setup) -> Result<Rc<Cluster>> {
     let setup = Setup {
         tokens_file: Some(tokens.path()),
         hot_bytes_max: Some(4 << 10),
         checkpoints: CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 200 },
-        ..Setup::of(3)
+        ..setup
     };
     let cluster = Cluster::start(setup, 3).await?;
     cluster.start_agent(AGENT, None).await?;
@@ -108,11 +112,40 @@ pub(super) async fn overdue_jobs_and_shared_workers_survive_failovers_and_snapsh
     share_workers(&cluster, 0, async || overrun(&cluster, 1, reload).await).await
 }
 
+pub(super) async fn time_is_shared_through_failovers_and_snapshots() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    let cluster = start(&tokens).await?;
+    let reload = async || {
+        sleep(within(0..20_000)).await;
+        fail_over(&cluster).await?;
+        lead_from_snapshot(&cluster).await?;
+        restart_from_checkpoints(&cluster).await
+    };
+    share_time(&cluster, 2, reload).await
+}
+
+/// The pool of level 6 keeps its jobs reserved across the rise, and members load its state afterwards.
+pub(super) async fn pools_change_from_workers_to_time_when_the_level_rises() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    let cluster = start_from(&tokens, Setup { is_at_level_6: true, ..Setup::of(3) }).await?;
+    share_workers(&cluster, 0, async || fail_over(&cluster).await).await?;
+    cluster.set_rules("ops.old.*", &["pool=ops.old"]).await?;
+    let (mut holder, job) = holder(&cluster, AGENT, "ops.old.a", 600).await?;
+    let waiting = put(&cluster, AGENT, "ops.old.b", "0 0 600").await?;
+    cluster.order(0, Request::Setup(SetupRequest::FinishUpgrade)).await?;
+    lead_from_snapshot(&cluster).await?;
+    restart_from_checkpoints(&cluster).await?;
+    holder.expect(&format!("release {job} 0 0"), "RELEASED").await?;
+    holder.expect("watch ops.old", "WATCHING").await?;
+    holder.expect("reserve", &format!("RESERVED {waiting} ")).await?;
+    share_time(&cluster, 2, async || Ok(())).await
+}
+
 pub(super) async fn a_backup_frees_overdue_jobs_and_keeps_their_rules() -> Result<()> {
     let tokens = TokensFile::new()?;
     let cluster = start(&tokens).await?;
-    set_rules(&cluster, "ops.p.*", &["pool=ops.p", "overrun=1h", "max_failures=1"]).await?;
-    set_rules(&cluster, "ops.p", &["share=workers"]).await?;
+    cluster.set_rules("ops.p.*", &["pool=ops.p", "overrun=1h", "max_failures=1"]).await?;
+    cluster.set_rules("ops.p", &["share=workers"]).await?;
     let (_holder, slow) = holder(&cluster, AGENT, "ops.p.slow", 1).await?;
     put(&cluster, AGENT, "ops.p.slow", "0 0 1").await?;
     sleep(2_000).await;
@@ -133,8 +166,8 @@ pub(super) async fn a_backup_frees_overdue_jobs_and_keeps_their_rules() -> Resul
 pub(super) async fn only_a_new_rate_or_a_restored_backup_allows_another_burst() -> Result<()> {
     let tokens = TokensFile::new()?;
     let cluster = start(&tokens).await?;
-    set_rules(&cluster, "ops.pool.0.*", &["pool=ops.pool.0"]).await?;
-    set_rules(&cluster, "ops.pool.0", &["rate=1/h", "burst=2"]).await?;
+    cluster.set_rules("ops.pool.0.*", &["pool=ops.pool.0"]).await?;
+    cluster.set_rules("ops.pool.0", &["rate=1/h", "burst=2"]).await?;
     for tube in ["ops.pool.0.a", "ops.pool.0.b"] {
         for _ in 0..4 {
             put(&cluster, AGENT, tube, "0 0 600").await?;
@@ -146,9 +179,9 @@ pub(super) async fn only_a_new_rate_or_a_restored_backup_allows_another_burst() 
     lead_from_snapshot(&cluster).await?;
     expect_burst(&cluster, cluster.leader().await?, 0).await?;
     restart_from_checkpoints(&cluster).await?;
-    set_rules(&cluster, "ops.pool.0", &["max_reserved=5"]).await?;
+    cluster.set_rules("ops.pool.0", &["max_reserved=5"]).await?;
     expect_burst(&cluster, POOL_AGENT, 0).await?;
-    set_rules(&cluster, "ops.pool.0", &["rate=2/h"]).await?;
+    cluster.set_rules("ops.pool.0", &["rate=2/h"]).await?;
     expect_burst(&cluster, POOL_AGENT, 2).await?;
     ensure!(restore_backup(&cluster).await?.is_some(), "the backup is damaged");
     expect_burst(&cluster, RESTORED, 2).await
@@ -175,7 +208,7 @@ pub(super) async fn a_resumed_wait_for_a_pool_has_the_new_permissions() -> Resul
     let cluster = start(&tokens).await?;
     let mut worker = cluster.waiter(TENANT_AGENT, "ops.pay").await?;
     let permitted_later = put(&cluster, AGENT, "ops.pay.new", "0 0 600").await?;
-    set_rules(&cluster, "ops.pay.*", &["pool=ops.pay"]).await?;
+    cluster.set_rules("ops.pay.*", &["pool=ops.pay"]).await?;
     restart_from_checkpoints(&cluster).await?;
     worker.expect_silence(2_000).await?;
     tokens.allow("ops.pay,ops.idle")?;

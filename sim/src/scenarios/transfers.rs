@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use beanpole_raft::CheckpointLimits;
 
 use super::clients::roles;
-use crate::actors::{import, set_rules};
+use crate::actors::import;
 use crate::cluster::{Cluster, Setup};
 use crate::world::{Ending, sleep, within};
 
@@ -16,7 +16,7 @@ const FAULTS: u32 = 8;
 pub(super) async fn rival_commands_publish_each_job_once_through_crashes() -> Result<()> {
     let checkpoints = CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 100_000 };
     let cluster = Cluster::start(Setup { checkpoints, ..Setup::of(3) }, 3).await?;
-    set_rules(&cluster, "default", &["coalesce=true"]).await?;
+    cluster.set_rules("default", &["coalesce=true"]).await?;
     let is_over = Cell::new(false);
     let rival = async || {
         while !is_over.get() {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use anyhow::{Result, ensure};
 
 use super::clients::{holder, put, roles, three};
-use crate::actors::{expect_unharmed, set_rules};
+use crate::actors::expect_unharmed;
 use crate::client::Client;
 use crate::cluster::{AGENT, Cluster, TENANT_AGENT};
 use crate::world::{pick, sleep, within};
@@ -15,7 +15,7 @@ const AGENTS: [usize; 2] = [AGENT, TENANT_AGENT];
 /// Three members and two agents, where a job is buried at its third failure.
 async fn with_agents() -> Result<Rc<Cluster>> {
     let cluster = three().await?;
-    set_rules(&cluster, "*", &["max_failures=3"]).await?;
+    cluster.set_rules("*", &["max_failures=3"]).await?;
     for agent in AGENTS {
         cluster.start_agent(agent, None).await?;
     }

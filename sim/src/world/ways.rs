@@ -12,6 +12,8 @@ use super::random::within;
 pub struct Way {
     /// Packets are dropped.
     pub is_cut: bool,
+    /// Packets are dropped, and [`heal`] does not end that.
+    pub is_unplugged: bool,
     /// Packets are answered with a reset, as by a firewall.
     pub is_refusing: bool,
     /// The least and the most milliseconds that a packet takes.
@@ -19,7 +21,8 @@ pub struct Way {
 }
 
 impl Way {
-    const DIRECT: Self = Self { is_cut: false, is_refusing: false, millis: (0, 0) };
+    const DIRECT: Self =
+        Self { is_cut: false, is_unplugged: false, is_refusing: false, millis: (0, 0) };
 
     pub(super) fn latency(self) -> u64 {
         let (least, most) = self.millis;
@@ -32,7 +35,7 @@ static IS_OFF: [AtomicBool; MACHINES] = [const { AtomicBool::new(false) }; MACHI
 
 pub(super) fn way(from: usize, to: usize) -> Way {
     let way = WAYS.lock()[from][to];
-    Way { is_cut: way.is_cut || IS_OFF[to].load(Relaxed), ..way }
+    Way { is_cut: way.is_cut || way.is_unplugged || IS_OFF[to].load(Relaxed), ..way }
 }
 
 /// Changes the ways for which `is_meant(from, to)` holds. Those of [`OUTSIDE`] never change.
