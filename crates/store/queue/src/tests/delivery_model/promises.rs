@@ -138,6 +138,19 @@ impl Model {
             tube.rules = rules;
             tube.leads.clear();
         }
+        if self.level >= 7 {
+            TUBES.into_iter().for_each(|name| self.imply_overrun_of_pool(name));
+        }
+    }
+
+    /// The `max_reserved` of a pool gives the pool's `overrun` to its tubes that have none.
+    fn imply_overrun_of_pool(&mut self, name: Name) {
+        let pool = self.tubes[name].rules.get("pool").map(|pool| &self.tubes[pool].rules);
+        if let Some(overrun) =
+            pool.filter(|it| it.contains_key("max_reserved")).map(|it| it["overrun"])
+        {
+            self.tube(name).rules.entry("overrun").or_insert(overrun);
+        }
     }
 
     pub(super) fn restore_backup(&mut self) {
