@@ -7,13 +7,15 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::support::{
-    Agent, Cluster, ClusterOptions, PATIENCE, cluster_options, left_out, now, tube_command,
+    Agent, Cluster, ClusterOptions, PATIENCE, alone, cluster_options, left_out, now, tube_command,
     wait_until,
 };
 
 #[test]
 #[ignore = "long: .ci/run long"]
 fn the_sessions_of_an_agent_that_dies_with_the_leader_end_like_those_of_any_silent_agent() {
+    // An overloaded leader extends the leases of its sessions.
+    let _alone = alone();
     // A session lasts for 5 s of its member's silence, and then for its lease.
     thread::scope(|scope| {
         scope.spawn(|| play(None, 25, 25..36));
