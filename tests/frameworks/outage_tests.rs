@@ -148,20 +148,30 @@ fn chains_and_batches_run_each_job_once_through_an_outage_while_web_requests_fai
     assert_eq!(started, expected, "{}", site.read("log"));
 }
 
+/// Ends the cluster while a worker runs a job, whose timeout of a minute comes during the outage.
+fn time_out_in_outage(agent_flags: &str) -> (Cluster, Site, [Process; 2]) {
+    let (mut cluster, site, command) = deploy("chains.php");
+    let agent = start_agent(&site, &format!("{command} {agent_flags}"));
+    let produced = site.spawn("env KIND=callback php artisan produce").wait_for_end(PATIENCE);
+    assert!(produced.is_some(), "{}", site.read("log"));
+    let worker = site.spawn(&format!("env KIND=callback {}", Framework::Laravel.worker()));
+    wait_until("the worker has a job", PATIENCE, || !site.read("started").is_empty());
+    // The job's timeout has to come before an agent with a lease gives up, which takes as long.
+    std::thread::sleep(Duration::from_secs(3));
+    (0..3).for_each(|member| cluster.kill(member));
+    site.write("finish", "");
+    (cluster, site, [agent, worker])
+}
+
 #[test]
 #[ignore = "long: .ci/run recipes"]
 fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
     if !Framework::Laravel.is_installed() {
         return;
     }
-    let (mut cluster, site, command) = deploy("chains.php");
-    let _agent = start_agent(&site, &command);
-    site.spawn("env KIND=callback php artisan produce").wait_for_end(PATIENCE).unwrap();
-    let mut worker = site.spawn(&format!("env KIND=callback {}", Framework::Laravel.worker()));
-    wait_until("the worker has a job", PATIENCE, || !site.read("started").is_empty());
-    // The job's timeout of a minute has to come before the agent gives up, which takes as long.
-    std::thread::sleep(Duration::from_secs(3));
-    (0..3).for_each(|member| cluster.kill(member));
-    site.write("finish", "");
-    assert!(worker.wait_for_end(Duration::from_secs(240)).is_some(), "{}", site.read("log"));
+    // The first agent keeps the connection open, and the second resets it.
+    let mut outages = ["", "--lease 10"].map(time_out_in_outage);
+    for (_, site, [_, worker]) in &mut outages {
+        assert!(worker.wait_for_end(Duration::from_secs(240)).is_some(), "{}", site.read("log"));
+    }
 }

@@ -116,7 +116,7 @@ async fn requests(session: &Session) -> Outcome<()> {
 fn options_as_they_are() -> Options {
     let Options { lease, dial_timeout, ping_limit, patience }: Options = Options::default();
     let times: [Duration; 4] = [lease, dial_timeout, ping_limit, patience];
-    assert_eq!(times.map(|time| time.as_millis()), [10_000, 1_000, 500, 60_000]);
+    assert_eq!(times.map(|time| time.as_millis()), [10_001, 1_000, 500, 60_000]);
     Options { lease, dial_timeout, ping_limit, patience }
 }
 

@@ -73,7 +73,7 @@ fn a_client_that_is_silent_loses_its_trunk_and_then_its_sessions() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn an_agent_that_is_frozen_loses_its_sessions() {
+fn an_agent_that_is_frozen_keeps_its_job_but_gets_no_further_one() {
     let mut server = server(&[]);
     let port = server.port().expect("it listens on TCP");
     let program = Target::Beanpole.program().expect("the tests have built it");
@@ -87,10 +87,9 @@ fn an_agent_that_is_frozen_loses_its_sessions() {
     wait_for(&mut other, "current-waiting", 1);
     let pid = Pid::from_raw(agent.pid().try_into().expect("a small number")).expect("not 0");
     kill_process(pid, Signal::STOP).expect("it runs");
-    // The default lease of an agent is 10 s.
     other.send(b"reserve-with-timeout 20\r\n").expect("the server reads");
     let reply = other.reply(Duration::from_secs(25)).expect("a reply");
-    assert_eq!(reply, b"RESERVED 1 4\r\nheld\r\n");
+    assert_eq!(reply, b"TIMED_OUT\r\n");
     assert_eq!(other.put("0 0 600", b"next").expect("a reply"), "INSERTED 2");
     assert_eq!(other.ask("reserve-with-timeout 0").expect("a reply"), "RESERVED 2 4\r\nnext");
 }
