@@ -40,10 +40,10 @@ services:
       - --peers=queue-1,queue-2,queue-3
       - --secret-file=/etc/beanpole/app.secret
       - --state-dir=/var/lib/beanpole/agent
-      - --fail-after=5s
-    # The agent stops before the members, and waits up to 60 s for reserved jobs. Let your workers depend on it in turn.
+      - --drain-timeout=10m
+    # The agent stops before the members, and waits up to 10 minutes for reserved jobs. Let your workers depend on it in turn.
     depends_on: [queue-1, queue-2, queue-3]
-    stop_grace_period: 75s
+    stop_grace_period: 615s
     volumes: ["./compose:/etc/beanpole:ro,z"]
     ports: ["127.0.0.1:11300:11300"]
 

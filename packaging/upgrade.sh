@@ -97,11 +97,34 @@ restart_packaged() {
     [ -d /run/systemd/system ] || return 0
     systemctl daemon-reload || true
     for unit; do
-        if may_restart "$unit"; then
+        if may_restart "$unit" && ! restarts_by_itself "$unit"; then
             deb-systemd-invoke restart "$unit" >/dev/null ||
                 echo "warning: $unit has not started. See \`journalctl -u $unit\`." >&2
         fi
     done
+}
+
+# Fails unless the unit is an agent, which then drains, exits, and is started again by systemd. A drain can take hours, and
+# `systemctl restart` would hold up both the upgrade and the start of every unit that is ordered after the agent.
+restarts_by_itself() {
+    [ "$1" = beanpole-agent.service ] && [ "$(property Restart "$1")" = always ] || return 1
+    draining=$(property MainPID "$1")
+    case $draining/$(property ActiveState "$1") in
+    0/*) return 1 ;;
+    */active) kill -s TERM "$draining" || return 1 ;;
+    # A second signal would end the drain.
+    */deactivating) ;;
+    *) return 1 ;;
+    esac
+    for _ in 1 2 3 4 5 6 7 8 9 10; do
+        sleep 1
+        [ "$(property MainPID "$1")" = "$draining" ] || [ "$(property ActiveState "$1")" != active ] || return 0
+    done
+    if [ "$(property MainPID "$1")" = "$draining" ]; then
+        echo "note: $1 is waiting for running jobs, and then restarts with the new program. See \`journalctl -u $1\`."
+    else
+        echo "warning: $1 has not started. See \`journalctl -u $1\`." >&2
+    fi
 }
 
 # The usual directories are listed, because sudo and apt replace the user's PATH.

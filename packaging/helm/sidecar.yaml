@@ -21,7 +21,6 @@ spec:
         - --peers=beanpole-0.beanpole-members.$(NAMESPACE).svc,beanpole-1.beanpole-members.$(NAMESPACE).svc,beanpole-2.beanpole-members.$(NAMESPACE).svc
         - --secret-file=/etc/beanpole/secret
         - --state-dir=/var/lib/beanpole/agent
-        - --fail-after=5s
       env:
         - name: NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}

@@ -55,9 +55,9 @@ agent:
   enabled: true
   replicas: 2
   allow: ["put=*", "work=*", "look=*", "manage=*"]
-  # Agents refuse puts once no member has served for this long, from 1s to 45s. We recommend 5s. Without it, clients wait.
+  # Agents refuse puts once no member has served for this long, from 1s to 45s. The default is 5s. With "off", clients wait.
   failAfter: ""
-  # How long a stopping agent waits for workers to finish their jobs. The default is 60.
+  # The longest time for which a stopping agent waits for workers to finish their jobs. The default is 600.
   drainSeconds: null
   # The NetworkPolicy admits these peers. The default is all pods of the release's namespace.
   from:

@@ -1,6 +1,7 @@
 {{- if and .Values.agent.enabled (not .Values.restore.claim) }}
 {{- $labels := include "beanpole.labels" (list . "agent") }}
 {{- $agent := .Values.agent }}
+{{- $drainSeconds := $agent.drainSeconds | default 600 | int }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -57,7 +58,7 @@ spec:
       {{- include "beanpole.pod" . | nindent 6 }}
       {{- include "beanpole.placement" $agent | nindent 6 }}
       # The preStop hook takes 5 s, and the agent needs less than 15 s after its drain.
-      terminationGracePeriodSeconds: {{ add ($agent.drainSeconds | default 60) 20 }}
+      terminationGracePeriodSeconds: {{ add $drainSeconds 20 }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -78,9 +79,7 @@ spec:
             {{- with $agent.failAfter }}
             - --fail-after={{ . }}
             {{- end }}
-            {{- with $agent.drainSeconds }}
-            - --drain-timeout={{ int . }}s
-            {{- end }}
+            - --drain-timeout={{ $drainSeconds }}s
           ports:
             - {name: beanstalk, containerPort: 11300}
             - {name: metrics, containerPort: 11380}
