@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 
 use super::cli::Cli;
-use crate::workload::script::{expect, inserted_id, put};
+use crate::workload::script::{expect, put};
 use beanpole_testbed::Client;
 
 /// Only the broad pattern matches it.
@@ -19,26 +19,24 @@ const OWN_RULE: &str = "max_failures=5";
 pub(crate) fn set_hidden_rule(cli: &mut Cli, client: &mut Client) -> Result<()> {
     cli.tube("set ops.rise.* max_jobs=1")?;
     cli.tube(&format!("set {EXEMPT} {OWN_RULE}"))?;
-    expect_limits(client, &[(LIMITED, true), (EXEMPT, false)])
+    expect_limits(cli, client, &[(LIMITED, true), (EXEMPT, false)])
 }
 
 /// After the rise, the rule must still be hidden. A new pattern does not hide it, which shows that rules are inherited.
 pub(crate) fn expect_hidden_rule(cli: &mut Cli, client: &mut Client) -> Result<()> {
     cli.tube(&format!("set {LATER} {OWN_RULE}"))?;
-    expect_limits(client, &[(LIMITED, true), (EXEMPT, false), (LATER, true)])
+    expect_limits(cli, client, &[(LIMITED, true), (EXEMPT, false), (LATER, true)])
 }
 
 /// Checks for each tube whether it refuses a second job, and leaves it empty.
-fn expect_limits(client: &mut Client, tubes: &[(&str, bool)]) -> Result<()> {
+fn expect_limits(cli: &mut Cli, client: &mut Client, tubes: &[(&str, bool)]) -> Result<()> {
     for &(tube, is_limited) in tubes {
         expect(client, &format!("use {tube}"), "USING")?;
-        let first = put(client, "0 0 60", "x")?;
+        put(client, "0 0 60", "x")?;
         let reply = client.ask("put 0 0 60 1\r\nx")?;
         let expected = if is_limited { "OUT_OF_MEMORY" } else { "INSERTED" };
         ensure!(reply.starts_with(expected), "a second put to {tube} got {reply}, not {expected}");
-        for id in inserted_id(&reply).into_iter().chain([first]) {
-            expect(client, &format!("delete {id}"), "DELETED")?;
-        }
+        cli.tube(&format!("clear {tube} --yes"))?;
     }
     Ok(())
 }
