@@ -53,6 +53,7 @@ pub struct SilentHost {
     workers: Vec<Client>,
     jobs: Vec<(u64, Hold)>,
     began: Moment,
+    earlier_resets: u64,
     /// The member that has lost power with it.
     lost_member: Option<usize>,
 }
@@ -103,7 +104,14 @@ impl SilentHost {
             let (ttr, reserved) = (Duration::from_secs(ttr), asked..now());
             jobs.push((id, Hold { ttr, has_overrun, reserved, held_at: asked, lost_by: None }));
         }
-        Ok(Self { trial, workers, jobs, began: now(), lost_member: None })
+        Ok(Self {
+            trial,
+            workers,
+            jobs,
+            began: now(),
+            earlier_resets: network::resets(),
+            lost_member: None,
+        })
     }
 
     /// Begins the mishap.
@@ -149,7 +157,8 @@ impl SilentHost {
             _ => Cause::Silence,
         };
         let (lease, has_rule) = (lease.map(Duration::from_secs), !cluster.setup.is_at_level_6);
-        let absence = Absence { cause, lease, has_rule, began: self.began, ended, faults_ended };
+        let (began, was_reset) = (self.began, network::resets() > self.earlier_resets);
+        let absence = Absence { cause, lease, has_rule, was_reset, began, ended, faults_ended };
         for (id, hold) in &self.jobs {
             if let Some(violation) = hold.violation(&absence) {
                 bail!("job {id} after {mishap:?}: {violation}; {hold:?}, {absence:?}");
@@ -202,6 +211,7 @@ impl SilentHost {
         let is_lost = longest.lost_by.is_some();
         let case = match self.trial.mishap {
             Mishap::Kill => "job of a killed agent freed",
+            _ if absence.was_reset => return,
             _ if !absence.has_rule && is_lost => "job of a silent agent freed at level 6",
             _ if absence.lease.is_some() && is_lost => "job of a silent agent freed by --lease",
             _ if !absence.has_rule || absence.lease.is_some() || held < LAPSE_MILLIS => return,

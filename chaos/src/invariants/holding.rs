@@ -41,6 +41,8 @@ pub struct Absence {
     pub lease: Option<Duration>,
     /// Whether the cluster's level has the holding rule.
     pub has_rule: bool,
+    /// Whether the network may have reset its connections, which members cannot tell from the end of its process.
+    pub was_reset: bool,
     /// When it left.
     pub began: Moment,
     /// When it returned, if it did.
@@ -102,7 +104,8 @@ impl Hold {
         let ttr_end = self.reserved.start.after(self.ttr);
         let heard_at = absence.faults_ended.map_or(absence.began, |_| self.reserved.start);
         let lease_end = heard_at.after(absence.lease());
-        let by_absence = if absence.ends_sessions() { lease_end } else { lease_end.max(ttr_end) };
+        let may_be_gone = absence.ends_sessions() || absence.was_reset;
+        let by_absence = if may_be_gone { lease_end } else { lease_end.max(ttr_end) };
         let back_by = absence.ended.map(|it| absence.after_faults(it).after(RESUMPTION_MAX));
         let by_absence = if back_by.is_some_and(|it| it < by_absence) { NEVER } else { by_absence };
         if self.has_overrun { by_absence } else { by_absence.min(ttr_end) }
@@ -135,7 +138,15 @@ mod tests {
     /// An agent without options falls silent for good at 100 s.
     fn silence() -> Absence {
         let (cause, began) = (Cause::Silence, at(100));
-        Absence { cause, lease: None, has_rule: true, began, ended: None, faults_ended: None }
+        Absence {
+            cause,
+            lease: None,
+            has_rule: true,
+            was_reset: false,
+            began,
+            ended: None,
+            faults_ended: None,
+        }
     }
 
     /// The first and the last second in which a job that was reserved at 90 s may be lost, up to 999.
@@ -162,6 +173,7 @@ mod tests {
             (with_member, 1, true, Some((110, 130))),
             (Absence { cause: Cause::Kill, ..silence() }, 600, true, Some((110, 111))),
             (leased, 600, false, Some((103, 110))),
+            (Absence { was_reset: true, ..silence() }, 600, false, Some((110, 691))),
             (leased, 5, false, Some((95, 96))),
             (Absence { has_rule: false, ..silence() }, 600, false, Some((110, 117))),
             (Absence { has_rule: false, ..with_member }, 600, true, Some((110, 999))),

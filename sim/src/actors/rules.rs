@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 
+use crate::client::PATIENCE;
 use crate::cluster::{AGENT, Cluster, until};
 use crate::world::{self, observer, sleep};
 
@@ -19,7 +20,9 @@ pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     let stats = format!("stats-job {id}");
     for attempts in 1..=2 + EXCUSED_MAX {
         client.expect(&format!("reserve-job {id}"), "RESERVED").await?;
+        let deadline = world::millis() + PATIENCE.as_millis() as u64;
         let place = loop {
+            ensure!(world::millis() < deadline, "job {id} stays reserved beyond its TTR");
             sleep(300).await;
             let place = client.stats(&stats, &["tube", "state"]).await?;
             if place.as_ref().is_none_or(|it| !it.ends_with(" reserved")) {

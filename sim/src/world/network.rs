@@ -28,10 +28,17 @@ const PROBE_INTERVAL: u64 = 500;
 static PORTS: Mutex<BTreeMap<SocketAddr, Weak<Listener>>> = Mutex::new(BTreeMap::new());
 static PAIRS: Mutex<Vec<Arc<Pair>>> = Mutex::new(Vec::new());
 static OPENED: AtomicU64 = AtomicU64::new(0);
+static RESETS: AtomicU64 = AtomicU64::new(0);
 
 /// Resets all connections of a machine.
 pub fn reset(machine: usize) {
     PAIRS.lock().iter().for_each(|pair| pair.reset_at(machine));
+    RESETS.fetch_add(1, Relaxed);
+}
+
+/// How often [`reset`] was called.
+pub fn resets() -> u64 {
+    RESETS.load(Relaxed)
 }
 
 pub(super) fn process_ended(process: &Process, ending: Ending) {
