@@ -26,11 +26,16 @@ const REPAYMENT_MAX: Duration = Duration::from_secs(60);
 /// A tube can always owe this much. Otherwise a pool with far more tubes than workers would not charge for slow jobs.
 const DEBT_LIMIT_MIN: Duration = Duration::from_secs(10);
 
+/// The most time that the other tubes are credited with for one job. Tubes that were idle wait until that is used up.
+const CREDIT_MAX: Duration = Duration::from_secs(60);
+
 /// The progress of a pool, in microseconds of a worker's time per unit of weight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualClock {
     /// Where a tube starts that was idle.
     now: u64,
+    /// The highest account that was served. `now` can be far ahead of it, and of the tubes that wait.
+    served: u64,
     /// The highest account.
     furthest: u64,
     /// When a charged job has last begun or ended.
@@ -107,11 +112,12 @@ impl VirtualClock {
         now: LogicalTime,
     ) {
         // A tube that a pause, a limit or a permission has held back may catch up on one deposit.
-        let floor = self.now.saturating_sub(cost(DEPOSIT, weight));
+        let floor = self.served.saturating_sub(cost(DEPOSIT, weight));
         account.used += floor.saturating_sub(account.turn(weight));
         account.runs.insert(sequence, now);
         account.deposits += 1;
-        (self.now, self.last_charge) = (self.now.max(account.used), now);
+        self.served = self.served.max(account.used);
+        (self.now, self.last_charge) = (self.now.max(self.served), now);
     }
 
     /// Charges a run that has ended, if [`Self::begin`] has seen it.
@@ -143,9 +149,10 @@ impl VirtualClock {
             // Nobody waits, so nobody is owed anything.
             self.now = self.now.max(self.furthest);
         } else if !demand.tube_has_ready {
-            // Tubes with one job each would otherwise stop the clock, and starve all tubes that are ahead of it.
-            self.now =
-                self.now.saturating_add(cost(held.min(DEPOSIT), weight).div_ceil(demand.tubes));
+            // An emptied tube can disappear with its debt, so the others are credited instead. Otherwise tubes with one
+            // job each would hold back the clock, and starve all that are ahead of it.
+            let credit = cost(held.min(CREDIT_MAX), weight).div_ceil(demand.tubes);
+            self.now = self.now.saturating_add(credit);
         }
     }
 }

@@ -24,6 +24,8 @@ struct Shop {
     lengths: Range<u64>,
     /// The time between its puts. Without one, it always has a backlog.
     interval: Option<u64>,
+    /// It has no backlog, but puts a job when the last one is deleted, and its tube has disappeared.
+    is_serial: bool,
     /// When each of its ready jobs was put.
     ready: BTreeMap<u64, u64>,
     waits: Vec<u64>,
@@ -33,7 +35,7 @@ struct Shop {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
-    Finish { worker: u64, job: u64 },
+    Finish { worker: u64, job: u64, shop: usize },
     Put { shop: usize },
 }
 
@@ -109,8 +111,8 @@ impl Site {
             let shop = &mut self.shops[index];
             shop.waits.push(self.now - shop.ready.remove(&job).expect("it was ready"));
             shop.worked += length;
-            self.events.insert((self.now + length, Event::Finish { worker, job }));
-            if shop.interval.is_none() && !shop.lengths.is_empty() {
+            self.events.insert((self.now + length, Event::Finish { worker, job, shop: index }));
+            if shop.interval.is_none() && !shop.is_serial && !shop.lengths.is_empty() {
                 self.put_usual(index);
             }
         }
@@ -124,8 +126,11 @@ impl Site {
             self.events.pop_first();
             self.advance_to(at);
             match event {
-                Event::Finish { worker, job } => {
+                Event::Finish { worker, job, shop } => {
                     self.send(&format!("{worker} delete {job}"));
+                    if self.shops[shop].is_serial {
+                        self.put_usual(shop);
+                    }
                     self.send(&format!("{worker} reserve"));
                 }
                 Event::Put { shop } => {
@@ -181,6 +186,23 @@ fn a_quiet_shop_has_no_growing_backlog_beside_any_number_of_loud_ones() {
             println!("{workers} workers, {loud} of {lengths:?}, {is_kept}: {median}, {longest}");
             assert!(median <= lengths.end && longest <= 3 * lengths.end);
         }
+    }
+}
+
+#[test]
+fn a_quiet_shop_keeps_up_beside_shops_that_put_one_slow_job_after_another() {
+    for (workers, loud, seconds) in [(4, 8, 2), (4, 8, 30), (4, 50, 20), (8, 12, 120)] {
+        let (mut site, lengths) = (Site::new(7, workers), seconds * 700..seconds * 1300);
+        for shop in 0..loud {
+            site.shops.push(Shop { lengths: lengths.clone(), is_serial: true, ..Shop::default() });
+            site.put_usual(shop);
+        }
+        let quiet = site.add_quiet(200..300, 49);
+        site.run(20 * MINUTE);
+        site.run(20 * MINUTE);
+        let (median, longest) = site.waits(quiet);
+        println!("{workers} workers, {loud} of {seconds} s: {median}, {longest}");
+        assert!(longest <= 2 * lengths.end * loud as u64 / workers);
     }
 }
 
