@@ -277,7 +277,11 @@ fn a_drain_has_no_limit_but_the_ttr_even_in_an_outage() {
     let mut host = AppHost::before(&cluster, "");
     let [mut patient, mut overdue] = [(); 2].map(|()| AppHost::before(&lost, ""));
     let (mut worker, mut waiting) = (host.holder(600), patient.holder(600));
-    let _hung = overdue.holder(5);
+    let mut hung = overdue.holder(5);
+    for _ in 0..3 {
+        hung.put("0 0 5", b"more").unwrap();
+        hung.expect_prefix("reserve", "RESERVED");
+    }
     // The agent learns the TTR just after the job.
     sleep(MOMENT);
     lost.kill(0);

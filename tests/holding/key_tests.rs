@@ -7,11 +7,14 @@ use rustix::process::Signal;
 
 use crate::support::{
     Client, Cluster, ClusterOptions, PATIENCE, agent_before_one, alone, cluster_options, left_out,
-    wait_until,
+    now, wait_until,
 };
 
 /// How many keys the cluster remembers.
 const KEYS_MAX: usize = 32_768;
+
+/// How long the processes are away at least. A fast machine makes the cluster forget the keys much sooner.
+const ABSENCE: Duration = Duration::from_secs(6);
 
 /// How many puts are sent at once.
 const BATCH: usize = 128;
@@ -32,11 +35,14 @@ fn a_put_that_has_waited_until_its_key_is_forgotten_makes_no_second_job() {
     let agent = agent_before_one(&cluster, leader);
     let mut late = vec![cluster.client(frozen), cluster.client(cut), agent.client()];
     late.iter_mut().for_each(|client| client.expect("use default", "USING default"));
+    let mut once_keyed = agent.client();
+    put_all(&mut once_keyed, &keyed_put("earlier", "earlier"), 1);
     // A member counts as present only after a moment.
     sleep(Duration::from_secs(1));
     cluster.freeze(frozen);
     agent.signal(Signal::STOP);
     cluster.isolate(cut);
+    let return_at = now() + ABSENCE;
     late.extend([cluster.try_client(frozen).expect("its kernel accepts"), agent.client()]);
     let places = ["socket", "outbox", "agent-socket", "accept-queue", "agent-accept-queue"];
     let mut other = cluster.client(leader);
@@ -45,7 +51,7 @@ fn a_put_that_has_waited_until_its_key_is_forgotten_makes_no_second_job() {
         put_all(&mut other, &keyed_put(place, place), 1);
     }
     // These are not repeated, and have no key.
-    for mut client in [cluster.try_client(frozen).expect("its kernel accepts"), agent.client()] {
+    for mut client in [cluster.try_client(frozen).expect("its kernel accepts"), once_keyed] {
         client.send(b"put 0 0 60 5\r\nplain\r\n").expect("it is connected");
     }
     other.expect("use others", "USING others");
@@ -54,6 +60,7 @@ fn a_put_that_has_waited_until_its_key_is_forgotten_makes_no_second_job() {
         put_all(&mut other, &puts, BATCH);
     }
 
+    sleep(return_at.saturating_duration_since(now()));
     cluster.thaw(frozen);
     agent.signal(Signal::CONT);
     cluster.heal();
@@ -67,7 +74,7 @@ fn a_put_that_has_waited_until_its_key_is_forgotten_makes_no_second_job() {
     for (key, mut client) in [("member", cluster.client(frozen)), ("agent", agent.client())] {
         client.send(keyed_put(key, "unread").as_bytes()).expect("it is connected");
     }
-    let mut expected = [&places[..], &["plain", "plain", "unread", "unread"]].concat();
+    let mut expected = [&places[..], &["earlier", "plain", "plain", "unread", "unread"]].concat();
     let mut bodies = Vec::new();
     wait_until("no job is left", PATIENCE, || {
         let reply = other.ask("reserve-with-timeout 2").expect("a reply");

@@ -17,6 +17,8 @@ pub(super) struct Account<'a> {
     pub(super) used: TubeName,
     /// The library uses idempotency keys, which make its repetitions safe.
     pub(super) has_keys: bool,
+    /// Its next put has a key.
+    pub(super) is_keyed: bool,
     pub(super) has_put: bool,
     pub(super) has_reserved: bool,
     /// The library has stopped waiting for its put, which is not sent any more.
@@ -32,6 +34,7 @@ impl<'a> Account<'a> {
             holdings,
             used: TubeName::default_tube(),
             has_keys: false,
+            is_keyed: false,
             has_put: false,
             has_reserved: false,
             has_withdrawn_put: false,
@@ -41,7 +44,11 @@ impl<'a> Account<'a> {
 
     /// Records a command that has arrived.
     pub(super) fn note_command(&mut self, command: &Command) {
-        self.has_keys |= matches!(command, Command::Key(_));
+        match command {
+            Command::Key(_) => (self.has_keys, self.is_keyed) = (true, true),
+            Command::Put { .. } => self.is_keyed = false,
+            _ => {}
+        }
         if reserves(command) {
             self.has_reserved = true;
             self.busy_until = Duration::ZERO;

@@ -308,7 +308,7 @@ impl Connection<'_> {
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
     /// that a member has postponed. A library may send `use` and `put`, and close without reading.
     async fn complete_changes(&mut self) {
-        if !self.replies.has_reserve() && !self.has_left_during_freeze() {
+        if !self.replies.has_reserve() {
             self.accept_rest().await;
         }
         for _ in 0..self.replies.count_until_last_change() {
@@ -328,6 +328,12 @@ impl Connection<'_> {
                 None if self.library.read_rest() => continue,
                 None => return,
             };
+            if let Request::Command(command) = &request {
+                if self.is_late_keyed_put(command) {
+                    return;
+                }
+                self.account.note_command(command);
+            }
             // The session also refuses `quit`.
             let Ok(reply) = self.session.request(request.clone()).await else { return };
             self.replies.push(request, Source::Session(reply));
@@ -379,12 +385,13 @@ impl Connection<'_> {
 
     /// Notes a command. Returns the source of its reply, unless that is the session.
     async fn own_reply(&mut self, command: &Command) -> Result<Option<Source>, End> {
+        // It is not noted, because the session keeps its key for the next put.
+        if self.is_late_keyed_put(command) {
+            self.account.has_withdrawn_put = true;
+            return Ok(Some(Source::Known(DRAINING)));
+        }
         self.account.note_command(command);
         match (command, self.is_draining) {
-            (Command::Put { .. }, _) if self.has_left_during_freeze() => {
-                self.account.has_withdrawn_put = true;
-                Ok(Some(Source::Known(DRAINING)))
-            }
             (Command::Put { .. }, _) if !self.account.has_put => {
                 let original = self.reply_to_original(command).await?;
                 self.withdraw_abandoned_put(Some(command));
@@ -404,9 +411,10 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether the library may have repeated its keyed puts elsewhere, so long ago that their keys are forgotten.
-    fn has_left_during_freeze(&self) -> bool {
-        self.account.has_keys
+    /// Whether the library may have repeated this put elsewhere during a freeze, so long ago that its key is forgotten.
+    fn is_late_keyed_put(&self, command: &Command) -> bool {
+        matches!(command, Command::Put { .. })
+            && self.account.is_keyed
             && self.agent.thaws.may_have_delayed(self.library.heard_at)
             && (self.library.is_ending || self.library.socket.has_input_ended())
     }

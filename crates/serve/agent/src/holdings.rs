@@ -49,16 +49,20 @@ struct State {
     holder: Mark,
     /// The boot time of its last reservation or touch.
     renewed_at: Duration,
+    /// The boot time at which the drain began, or the cluster last answered one of its checks.
+    answered_at: Duration,
     /// A job that was found due, and of which the worker has not been warned since.
     unwarned: Option<u64>,
     /// A job was found due since the cluster was last told of a reserve.
     may_be_overdue: bool,
 }
 
-/// One reservation of a job. `stats-job` does not name the holder, but the number of reserves identifies it.
+/// One reservation of a job. `stats-job` does not name the holder, but its counters identify it.
 #[derive(Clone, Copy)]
 struct Delivery {
     reserves: u64,
+    /// A kick can reset `reserves`.
+    kicks: u64,
     ttr: Duration,
 }
 
@@ -107,6 +111,7 @@ impl Holdings {
         // Boxed, so that its timers take no memory in the usual case.
         Box::pin(async {
             let (began, mut deliveries) = (since_boot(), BTreeMap::new());
+            self.state.lock().answered_at = began;
             loop {
                 until(|| self.is_holder()).await;
                 for job in session.held_jobs() {
@@ -125,11 +130,13 @@ impl Holdings {
         let first = || Delivery::of(&String::from_utf8_lossy(&session.stats_at_reservation(job)?));
         let known = deliveries.get(&job).copied().or_else(first);
         let ttr_ends_at = self.state.lock().renewed_at + known.map_or(UNKNOWN_TTR, |it| it.ttr);
-        let limit = ttr_ends_at.saturating_sub(since_boot()).max(SILENCE_MIN);
+        let silence_ends_at = self.state.lock().answered_at + SILENCE_MIN;
+        let limit = ttr_ends_at.max(silence_ends_at).saturating_sub(since_boot());
         let asked =
             async { session.request(Request::Command(Command::StatsJob(job))).await?.await };
         let standing = match timeout(limit, asked).await {
             Ok(Ok(stats)) => {
+                self.state.lock().answered_at = since_boot();
                 let stats = String::from_utf8_lossy(&stats);
                 deliveries.extend(known.or_else(|| Delivery::of(&stats)).map(|it| (job, it)));
                 Standing::of(&stats, known)
@@ -151,14 +158,16 @@ impl Holdings {
 impl Delivery {
     fn of(stats: &str) -> Option<Self> {
         let ttr = Duration::from_secs(number(stats, "ttr: ")?);
-        Some(Self { reserves: number(stats, "reserves: ")?, ttr })
+        Some(Self { reserves: number(stats, "reserves: ")?, kicks: number(stats, "kicks: ")?, ttr })
     }
 }
 
 impl Standing {
     fn of(stats: &str, own: Option<Delivery>) -> Self {
         let has_other_state = stats.starts_with("OK ") && !stats.contains("\nstate: reserved\n");
-        let is_taken_over = own.is_some_and(|it| number(stats, "reserves: ") > Some(it.reserves));
+        let is_taken_over = own
+            .zip(Delivery::of(stats))
+            .is_some_and(|(own, last)| last.reserves > own.reserves || last.kicks != own.kicks);
         match number(stats, "time-left: ") {
             _ if has_other_state || is_taken_over || stats.starts_with("NOT_FOUND") => Self::Lost,
             Some(0) => Self::Due,
@@ -211,7 +220,7 @@ mod tests {
 
     #[test]
     fn statistics_show_whether_a_job_is_still_held() {
-        let own = Delivery::of("ttr: 10\nreserves: 2\n");
+        let own = Delivery::of("ttr: 10\nreserves: 2\nkicks: 0\n");
         for (state, left, reserves, expected) in [
             ("reserved", 5, 2, Standing::Held),
             ("reserved", 5, 1, Standing::Held),
@@ -222,11 +231,14 @@ mod tests {
             ("delayed", 5, 2, Standing::Lost),
             ("buried", 0, 2, Standing::Lost),
         ] {
-            let stats =
-                format!("OK 1\r\nstate: {state}\ntime-left: {left}\nreserves: {reserves}\n");
+            let stats = format!(
+                "OK 1\r\nstate: {state}\nttr: 10\ntime-left: {left}\nreserves: {reserves}\nkicks: 0\n"
+            );
             assert_eq!(Standing::of(&stats, own), expected, "{stats}");
         }
         assert_eq!(Standing::of("OK 1\r\nstate: reserved\nreserves: 9\n", None), Standing::Held);
+        let kicked = "OK 1\r\nstate: reserved\nttr: 10\ntime-left: 5\nreserves: 1\nkicks: 1\n";
+        assert_eq!(Standing::of(kicked, own), Standing::Lost);
         assert_eq!(Standing::of("NOT_FOUND\r\n", own), Standing::Lost);
         assert_eq!(Standing::of("OUT_OF_MEMORY\r\n", own), Standing::Held);
     }
