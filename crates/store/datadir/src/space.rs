@@ -227,6 +227,10 @@ impl FreeSpace {
     }
 }
 
+fn space_for_put(body_bytes: usize) -> i64 {
+    PUT_OVERHEAD_BYTES + 2 * i64::try_from(body_bytes).unwrap_or(i64::MAX / 4)
+}
+
 /// Statistics of the log, as in beanstalkd's `stats`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogFigures {
@@ -242,11 +246,18 @@ impl StorageGauges {
     /// Takes space for a job with a body of `body_bytes`. Returns false if there is too little.
     pub fn admits(&self, body_bytes: usize) -> bool {
         let Some(wal) = &self.wal else { return true };
-        let body_bytes = i64::try_from(body_bytes).unwrap_or(i64::MAX / 4);
-        let needed = PUT_OVERHEAD_BYTES + 2 * body_bytes;
+        let needed = space_for_put(body_bytes);
         !wal.is_full()
             && self.space.take(needed)
             && self.space.of_quorum.take(needed.unsigned_abs())
+    }
+
+    /// True if only the puts since the last measurement leave too little for this one. Each counts as if its job stayed,
+    /// so the next measurement may find enough.
+    pub fn awaits_measurement(&self, body_bytes: usize) -> bool {
+        let needed = space_for_put(body_bytes).unsigned_abs();
+        let (free, kept) = self.free_and_kept_bytes();
+        self.space.left_bytes() < needed && needed <= free.saturating_sub(kept)
     }
 
     /// The space that puts may take at the other members.
@@ -307,6 +318,17 @@ impl StorageGauges {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_put_awaits_a_measurement_only_if_the_last_one_had_room_for_it() {
+        let gauges = StorageGauges::default();
+        gauges.space.measured(40_000, 10_000);
+        assert!(!gauges.awaits_measurement(10_000) && !gauges.awaits_measurement(20_000));
+        assert!(gauges.space.take(space_for_put(10_000)));
+        assert!(gauges.awaits_measurement(10_000) && !gauges.awaits_measurement(20_000));
+        gauges.space.measured(30_000, 10_000);
+        assert!(!gauges.awaits_measurement(10_000));
+    }
 
     #[test]
     fn free_space_is_divided_between_log_and_puts() {

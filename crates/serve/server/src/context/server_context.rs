@@ -10,7 +10,7 @@ use beanpole_protocol::trunk::Offer;
 use beanpole_protocol::{CommandName, Reply, TubePattern};
 use tokio::sync::Semaphore;
 
-use super::admission::{Admission, PutVerdict};
+use super::admission::{Admission, PutVerdict, WAIT_MAX};
 use super::authenticator::Authenticator;
 use super::clients::Clients;
 use super::contacts::Contacts;
@@ -256,6 +256,9 @@ impl ServerContext {
         if self.is_draining() {
             self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
             return PutVerdict::Refused(Reply::Draining);
+        }
+        if waited < WAIT_MAX && self.facts.storage.awaits_measurement(body_bytes) {
+            return PutVerdict::TooEarly;
         }
         match self.admission.admit_put(body_bytes, waited) {
             PutVerdict::Admitted if !self.has_disk_for(body_bytes) => {
