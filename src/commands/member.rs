@@ -120,7 +120,7 @@ impl Arguments {
         if self.check_start {
             return self.check_start(&member, &peers.declaration());
         }
-        let mistakes = review(&self.declaration, &peers.declaration(), &member.layout.data_dir);
+        let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
             self.check(&member, &peers.declaration(), mistakes)?;
             config.server.data_dir = Some(member.layout.data_dir.clone());
@@ -149,8 +149,7 @@ impl Arguments {
             }
             self.check_conversion(&member)?;
             prepare_data(&host, &member, &peers).await?;
-            let data_dir = member.layout.data_dir.clone();
-            task::spawn(reload(Arc::clone(&peers), self.declaration.clone(), data_dir));
+            task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
             tokio::select! {
                 () = stop.next() => return Ok(()),
                 ready = bootstrap(&host, &member, &peers, metrics) => ready?,
@@ -327,8 +326,8 @@ async fn fate_of_damaged_log(
 }
 
 /// Logs the warnings about a declaration, and returns its mistakes.
-fn review(path: &Path, declaration: &Declaration, data_dir: &Path) -> Vec<String> {
-    let review = review_declaration(path, declaration, DeclaredMember::format_of(data_dir));
+fn review(path: &Path, declaration: &Declaration) -> Vec<String> {
+    let review = review_declaration(path, declaration);
     review.warnings.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
     review.mistakes
 }
@@ -370,7 +369,7 @@ async fn prepare_data(host: &HostLock, member: &DeclaredMember, peers: &Peers) -
 }
 
 /// Never completes.
-async fn reload(peers: Arc<Peers>, path: PathBuf, data_dir: PathBuf) {
+async fn reload(peers: Arc<Peers>, path: PathBuf) {
     let mut last = None;
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -383,10 +382,8 @@ async fn reload(peers: Arc<Peers>, path: PathBuf, data_dir: PathBuf) {
                     (path.clone(), read.clone().ok().filter(|it| *it != *peers.declaration()));
                 peers.declare(read);
                 if let Some(new) = changed {
-                    let data_dir = data_dir.clone();
-                    let mistakes = task::blocking(move || review(&file, &new, &data_dir))
-                        .await
-                        .unwrap_or_default();
+                    let mistakes =
+                        task::blocking(move || review(&file, &new)).await.unwrap_or_default();
                     mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
                 }
             }

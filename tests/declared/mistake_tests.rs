@@ -195,19 +195,22 @@ fn a_restored_member_takes_the_port_of_its_declaration() {
 #[test]
 fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rules() {
     let scene = Scene::new(3);
-    let (host, check) = (&scene.hosts[0], format!("{} --check-config", member(&scene, 0)));
+    let host = &scene.hosts[0];
     crate::released::place_last_release("hidden", &host.data());
     host.create("").kill();
     let broad = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
     scene.declare(1, broad);
-    let warned = host.run(&check);
-    assert!(warned.stderr.contains(r#"add max_jobs = "off""#), "{warned:?}");
-
-    scene.declare(1, &format!("{broad}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
-    let checked = host.run(&check);
-    assert!(checked.code == Some(0) && !checked.stderr.contains("inherits"), "{checked:?}");
     scene.start(0);
     scene.until_voting(1);
+    scene.command(0, "tube set a* max_reserved=4");
+    let status = || scene.command(0, "cluster status");
+    let lacking = r#"add max_reserved = "off" to [tubes."a"]"#;
+    wait_until("the problem names the lines", PATIENCE, || status().contains(lacking));
+    scene.command(0, "tube set a* max_reserved=");
+    wait_until("it follows the rules", PATIENCE, || status().contains(r#"add max_jobs = "off""#));
+
+    scene.declare(1, &format!("{broad}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    wait_until("the problem has ended", PATIENCE, || !status().contains("inherit"));
     let shown = |tube: &str| scene.command(0, &format!("tube show {tube}"));
     wait_until("the rules are set", PATIENCE, || shown("*").contains("max_jobs  9"));
     let has_limit = |tube| shown(tube).contains(" 9");
@@ -220,5 +223,5 @@ fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rul
     assert!(shown("b").contains("max_jobs  off"), "{}", shown("b"));
     scene.declare(1, broad);
     wait_until("the tube inherits", PATIENCE, || has_limit("a"));
-    assert!(!host.run(&check).stderr.contains("inherits"));
+    assert!(!status().contains("inherit"));
 }

@@ -9,7 +9,10 @@ use crate::declaration::Declaration;
 use crate::member::Member;
 use crate::report::{Survey, members};
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange};
-use beanpole_protocol::{INHERITANCE_LEVEL, TubePattern, canonical_rule, is_off};
+use beanpole_protocol::{
+    INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions, is_off,
+    rule_name,
+};
 
 type Values = BTreeMap<String, String>;
 
@@ -82,7 +85,44 @@ pub(crate) async fn follow(
             pending.push(pattern);
         }
     }
-    outcome
+    outcome.and_then(|()| if inherits { Ok(()) } else { check_exemptions(declaration, &present) })
+}
+
+/// The rise of the level gives stored patterns the `off` values that keep the rules of their tubes. A declaration that lacks
+/// them would remove them again, with nobody watching.
+fn check_exemptions(
+    declaration: &Declaration,
+    stored: &BTreeMap<String, Values>,
+) -> Result<(), String> {
+    let mut all = stored.clone();
+    all.extend(declaration.tubes.clone());
+    let parse = |values: &Values| -> TubeRules {
+        values.iter().filter_map(|(key, value)| TubeRule::read(key, value).ok()).collect()
+    };
+    let patterns = in_order(&all).into_iter().filter(|(_, values)| !values.is_empty());
+    let book: Vec<_> = patterns.map(|(pattern, values)| (pattern, parse(values))).collect();
+    let needed =
+        exemptions(&book.iter().map(|(pattern, rules)| (pattern, rules)).collect::<Vec<_>>());
+    let mut tables = Vec::new();
+    for ((pattern, _), rules) in book.iter().zip(needed) {
+        if declaration.tubes.contains_key(pattern.as_str()) && !rules.is_empty() {
+            let lines =
+                rules.iter().map(|it| format!("{} = {:?}", rule_name(it.key()), it.value()));
+            tables.push(format!(
+                "{} to [tubes.{:?}]",
+                Vec::from_iter(lines).join(", "),
+                pattern.as_str()
+            ));
+        }
+    }
+    match tables.is_empty() {
+        true => Ok(()),
+        false => Err(format!(
+            "from level {INHERITANCE_LEVEL}, declared tubes inherit the rules of broader patterns. To keep them as they are, \
+             upgrade all members, and then add {}",
+            tables.join("; ")
+        )),
+    }
 }
 
 /// The rules to store for a table. Before there is inheritance, a pattern hides whatever it does not set, and the rise

@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 
 use beanpole_protocol::admin::{PatternRules, RulesChange};
-use beanpole_protocol::{
-    OFF, TubePattern, TubeRule, TubeRules, effective_rules, exemptions, is_off,
-};
+use beanpole_protocol::{OFF, TubePattern, TubeRule, TubeRules, effective_rules, is_off};
 use serde::Serialize;
 
 /// Rules of which a pattern can have only one.
@@ -50,13 +48,6 @@ pub fn in_force(all: &[PatternRules], tubes: &str) -> BTreeMap<String, String> {
 /// Whether the cluster's level lets tubes inherit rules.
 pub fn inherits(all: &[PatternRules]) -> bool {
     all.iter().any(|rules| rules.inherits)
-}
-
-/// The patterns whose tubes would get further rules through inheritance, each with the rules that prevent that.
-pub fn lacking_exemptions(all: &[PatternRules]) -> Vec<(TubePattern, Vec<TubeRule>)> {
-    let all: Vec<_> = all.iter().filter_map(parsed).collect();
-    let lacking = exemptions(&all.iter().map(|it| (&it.0, &it.1)).collect::<Vec<_>>());
-    all.into_iter().map(|it| it.0).zip(lacking).filter(|it| !it.1.is_empty()).collect()
 }
 
 /// The rules that all tubes of `pattern` would fall back to if it had none.

@@ -6,7 +6,6 @@ use super::declaration::{FILE_BYTES_MAX, open_secret_files, secret_files};
 use beanpole_admin::{inheritance, rule_warnings};
 use beanpole_declared::Declaration;
 use beanpole_protocol::admin::{PatternRules, RulesChange};
-use beanpole_protocol::{INHERITANCE_LEVEL, rule_name};
 use beanpole_server::refusals_of_rules;
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
@@ -24,8 +23,8 @@ pub struct Review {
     pub warnings: Vec<String>,
 }
 
-/// Reviews the `declaration` that was read from `path`, for a member whose data directory has this `format`, if any.
-pub fn review_declaration(path: &Path, declaration: &Declaration, format: Option<u32>) -> Review {
+/// Reviews the `declaration` that was read from `path`.
+pub fn review_declaration(path: &Path, declaration: &Declaration) -> Review {
     let Review { mut mistakes, mut warnings } = Review::default();
     for file in secret_files(path).iter().filter(|it| is_placeholder(it)) {
         mistakes.push(format!(
@@ -63,19 +62,6 @@ pub fn review_declaration(path: &Path, declaration: &Declaration, format: Option
                     "it hides these rules of {pattern}: {keys}. Repeat them, or set them to \"off\""
                 ),
             ));
-        }
-    }
-    // A directory's format rises with the level.
-    if format.is_some_and(|format| format < INHERITANCE_LEVEL) {
-        for (pattern, rules) in inheritance::lacking_exemptions(&all) {
-            let lines =
-                rules.iter().map(|it| format!("{} = {:?}", rule_name(it.key()), it.value()));
-            let text = format!(
-                "from level {INHERITANCE_LEVEL}, it inherits rules from broader patterns. To keep its tubes as they \
-                 are, add {}",
-                lines.collect::<Vec<_>>().join(", ")
-            );
-            warnings.push(table(pattern.as_str(), &text));
         }
     }
     Review { mistakes, warnings }

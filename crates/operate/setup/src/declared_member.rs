@@ -207,11 +207,6 @@ impl DeclaredMember {
         Some((owner.cluster, owner.member))
     }
 
-    /// The format of a data directory, if it has one that can be read.
-    pub fn format_of(data_dir: &std::path::Path) -> Option<u32> {
-        Some(identity::read(&RealDisk, data_dir).ok()??.format)
-    }
-
     /// Whether its server has found that the directory is an old copy.
     pub fn is_rolled_back(&self) -> bool {
         self.layout.data_dir.join("rolled-back").exists()
