@@ -108,7 +108,7 @@ impl Queue {
             work.outcomes.push((by, Reply::DeadlineSoon.into()));
         }
         self.note_lapse(id);
-        self.take_back(id, work);
+        self.make_ready(id, work);
         true
     }
 

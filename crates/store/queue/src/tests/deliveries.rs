@@ -25,7 +25,6 @@ fn a_job_has_failed_however_it_comes_back_from_its_last_delivery() {
         ("", "2 close"),
         ("", "! end"),
         ("", "! silent; +5000"),
-        ("", "! operator release 1"),
         ("overrun=1m", "+5000; 2 reserve-with-timeout 0"),
         ("overrun=1m", "+5000; +60000"),
         ("overrun=1m", "+5000; ! rules * max_deliveries=2; +0"),

@@ -124,7 +124,8 @@ fn the_leader_detaches_sessions_only_while_their_member_is_silent() {
 #[test]
 fn an_operator_takes_a_job_from_any_worker_without_a_failure() {
     for before in ["+0", "+101000", "1 detach"] {
-        let mut player = holding(7, LEASE_MILLIS_UNSET, "max_reserved=1 overrun=1h max_failures=1");
+        let mut player =
+            holding(7, LEASE_MILLIS_UNSET, "max_reserved=1 overrun=1h max_deliveries=1");
         player.play("2 reserve = 2 waits");
         player.line(before);
         assert!(player.line("! operator release 1,7").contains("2 RESERVED 1 a"), "{before}");
