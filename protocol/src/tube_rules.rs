@@ -223,7 +223,9 @@ pub enum RuleError {
         cause: DurationError,
     },
     /// The duration for this key is zero.
-    #[error("invalid {0}: the minimum duration is 1s; `{0}=` removes the rule")]
+    #[error(
+        "invalid {0}: the minimum duration is 1s; `{0}=` removes the rule, and `{0}=off` exempts a tube"
+    )]
     Zero(&'static str),
     /// There are too many delays.
     #[error("invalid {0}: expected at most {RETRY_DELAYS_MAX} durations")]

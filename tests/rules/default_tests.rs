@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{set, tube};
-use crate::support::{Client, Cluster, agent_before, cluster_of};
+use crate::support::{Client, Cluster, agent_before, cluster_of, run_to_end, tube_command};
 
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
     serde_json::from_str(&tube(cluster, &[arguments, &["--json"]].concat())).expect("it is JSON")
@@ -36,6 +36,10 @@ fn a_limit_or_a_schedule_alone_keeps_a_slow_job_with_one_worker() {
     let found = ["limited", "report", "shop.a", "exempt"].map(|tube| runs_twice(&cluster, tube));
     assert_eq!(found, [false, false, false, true]);
     assert!(tube(&cluster, &["show", "limited"]).contains("10m (implied)"));
+    let changed =
+        run_to_end(&mut tube_command(&cluster.data(0), &["set", "exempt", "max_reserved=2"]))
+            .unwrap();
+    assert!(changed.stderr.contains("overrun is off"), "{}", changed.stderr);
 }
 
 #[test]

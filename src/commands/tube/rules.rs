@@ -111,6 +111,7 @@ impl Set {
         let dropped = inheritance::dropped(&change, &before);
         let after = member.client.change_rules(change).await?;
         self.warn_of_remaining(&after);
+        self.warn_of_declined_overrun(&after);
         self.note_skipped_jobs();
         pool_notes::of_unused_share(&after, tubes);
         let own = after.iter().filter(|it| it.pattern == tubes.as_str());
@@ -129,6 +130,21 @@ impl Set {
                 "note: {key} keeps jobs from reaching a worker. If such a job is batched or unique in Laravel, its batch \
                  never finishes, or its lock stays\n"
             ));
+        }
+    }
+
+    /// An upgrade may have set `overrun=off`, long before anybody wanted a limit.
+    fn warn_of_declined_overrun(&self, all: &[PatternRules]) {
+        let sets = |keys: &[&str]| {
+            self.rules.iter().any(|it| keys.contains(&it.0) && !["", OFF].contains(&it.1.as_str()))
+        };
+        let is_chosen = self.rules.iter().any(|it| it.0 == "overrun");
+        let rules = inheritance::effective(all, self.tubes.as_str());
+        let is_off = rules.iter().any(|it| it.key == "overrun" && it.value == OFF);
+        if sets(&["max_reserved", "schedule"]) && is_off && !is_chosen {
+            say(
+                "warning: overrun is off, so a slow job can run beside itself. To prevent that, set overrun=10m\n",
+            );
         }
     }
 
