@@ -66,5 +66,6 @@ fn tube_commands_accept_common_spellings() {
     assert!(tube(&["jobs", "t", "--state", "Buried,DELAYED", "--sort", "Age"]).contains("hello"));
     assert!(!tube(&["jobs", "t", "--older-than", "1.5h"]).contains("hello"));
     let json = tube(&["set", "t", "expire=1w", "dead_letter=old", "schedule=@daily", "--json"]);
-    assert!(json.contains(r#"{"expire":"7d","failed_to":"old","schedule":"0 0 * * *"}"#), "{json}");
+    let values = r#"{"expire":"7d","failed_to":"old","overrun":"10m","schedule":"0 0 * * *"}"#;
+    assert!(json.contains(values), "{json}");
 }
