@@ -107,7 +107,7 @@ const scenarios = {
     await page.getByRole("heading", { name: "Rules" }).click();
     await page.getByLabel("Max failures").fill("3");
     await button(page, "Save rules").click();
-    await page.getByText("for billing").waitFor();
+    await page.getByText("max_failures=3").waitFor();
     await tell("let workers crash");
     await link(page, "Overview").click();
     const trouble = page.getByRole("listitem").filter({ hasText: "1 job buried in 1 tube" });

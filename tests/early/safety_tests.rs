@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::habits::put;
 use crate::support::{
-    Client, Cluster, PATIENCE, agent_before, alone, cluster_of, now, run_to_end, tube_command,
+    Client, Cluster, PATIENCE, Target, agent_before, alone, cluster_of, now, run_to_end,
+    tube_command,
 };
 
 /// How long a read waits for the commit of an early op.
@@ -98,7 +99,8 @@ fn sessions_keep_their_tubes_when_the_leader_freezes_with_their_early_ops() {
 #[ignore = "long: .ci/run long"]
 fn a_session_that_opens_just_before_a_long_outage_puts_its_job_once() {
     let mut cluster = cluster_of(1);
-    let agent = agent_before(&cluster);
+    let program = Target::Beanpole.program().expect("the tests have built it");
+    let agent = agent_before(&cluster).without_failing_fast(&program).expect("it starts");
     let mut client = agent.client();
     client.expect_prefix("use late", "USING ");
     cluster.freeze(0);

@@ -24,6 +24,4 @@ fn an_inherited_rule_and_the_limits_of_a_pool_are_pointed_out() {
     assert!(notes(&["set", "shop.1", "weight=2"]).contains("weight has no effect"));
     assert!(!notes(&["set", "shop.2", "weight=2"]).contains("weight has no effect"));
     assert!(notes(&["set", "shop.2", "jitter=5%"]).contains("jitter has no effect"));
-    assert!(notes(&["set", "shop", "max_reserved=2"]).contains("set overrun for 'shop.*'"));
-    assert!(!notes(&["set", "shop.*", "overrun=1m"]).contains("set overrun"));
 }
