@@ -200,7 +200,7 @@ fn a_quiet_shop_keeps_up_during_a_sale_with_more_loud_shops_than_workers() {
 
 #[test]
 #[ignore = "long: .ci/run overload"]
-fn a_host_that_dies_silently_loses_its_overdue_job_after_a_minute() {
+fn a_host_that_dies_silently_loses_its_overdue_job_within_half_a_minute() {
     let mut cluster = cluster_of(3);
     set(&cluster, "default", &["overrun=1h", "max_failures=1"]);
     let (mut worker, mut other) = (cluster.client(1), cluster.client(2));
@@ -209,9 +209,9 @@ fn a_host_that_dies_silently_loses_its_overdue_job_after_a_minute() {
     cluster.freeze(1);
     let began = now();
     while !other.ask("reserve-with-timeout 2").unwrap().starts_with(&format!("RESERVED {job} ")) {
-        assert!(now() - began < Duration::from_secs(90), "the job is still reserved");
+        assert!(now() - began < Duration::from_secs(30), "the job is still reserved");
     }
-    assert!(now() - began > Duration::from_secs(55), "a worker had no time to fail over");
+    assert!(now() - began > Duration::from_secs(14), "a short freeze has cost the job");
     cluster.thaw(1);
 }
 
