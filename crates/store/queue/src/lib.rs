@@ -38,6 +38,7 @@ pub use checkpoint::loading::HotLimit;
 pub use ids::{
     ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, SessionId, TubeId,
 };
+pub use index::bytes::ByteCount;
 pub use level::Level;
 pub use log::{
     Action, Batch, EarlyAction, JobCommand, LIMIT_MAX, Limits, LimitsChange, Numbered, Op,

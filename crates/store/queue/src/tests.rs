@@ -24,6 +24,7 @@
 //! [`script::action`].
 
 mod bulk;
+mod bytes;
 mod checkpoints;
 mod cold;
 mod commands;

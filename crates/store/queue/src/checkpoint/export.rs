@@ -50,7 +50,8 @@ impl Queue {
             self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
         let head =
             head.chain(self.rule_records()).chain(self.transfer_records()).chain(failed).collect();
-        self.checkpoint = Some(Checkpoint { head });
+        let has_cold_bytes = self.are_bytes_known && self.level >= Level::COLD_BYTES;
+        self.checkpoint = Some(Checkpoint { head, has_cold_bytes });
         self.members.freeze();
         self.tubes.freeze();
         self.sessions.freeze();
@@ -62,7 +63,7 @@ impl Queue {
     }
 
     /// Appends at most `records_max` records of the frozen state to `out`, at a cost proportional
-    /// to that number. The records of a shaped tube count as one. Returns true when the checkpoint is complete.
+    /// to that number. The records of a tube count as one. Returns true when the checkpoint is complete.
     ///
     /// # Panics
     ///
@@ -76,11 +77,13 @@ impl Queue {
             out.push(record);
             budget -= 1;
         }
-        let left = &mut budget;
+        let (left, has_cold_bytes) = (&mut budget, checkpoint.has_cold_bytes);
         let over = self
             .members
             .slice(left, |id, persisted| out.push(Record::Member(id, persisted)))
-            && self.tubes.slice(left, |id, tube| out.extend(tube_records(id, tube)))
+            && self
+                .tubes
+                .slice(left, |id, tube| out.extend(tube_records(id, tube, has_cold_bytes)))
             && self.wait_scopes.slice(left, |id, scope| out.push(Record::WaitScope(id, scope)))
             && self.sessions.slice(left, |id, persisted| out.push(Record::Session(id, persisted)))
             && self.peers.slice(left, |id, peer| out.push(Record::Peer(id, peer)))
@@ -138,7 +141,7 @@ impl Queue {
         let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.persisted));
         let tubes = self.tubes.iter().flat_map(|(id, tube)| {
             let (persisted, _, shaping, account) = tube.persisted();
-            tube_records(*id, (persisted, ColdShelves::default(), shaping, account))
+            tube_records(*id, (persisted, ColdShelves::default(), shaping, account), false)
         });
         let sessions = self
             .sessions
@@ -225,8 +228,11 @@ impl Queue {
 fn tube_records(
     id: TubeId,
     (persisted, cold, shaping, account): <Tube as Recorded>::Persisted,
+    has_cold_bytes: bool,
 ) -> impl Iterator<Item = Record> {
     let shaping = shaping.map(|shaping| Record::Shaping(id, shaping));
     let account = account.map(|account| Record::Account(id, account));
-    std::iter::once(Record::Tube(id, persisted, cold)).chain(shaping).chain(account)
+    let bytes = (has_cold_bytes && cold.jobs() > 0).then_some(Record::ColdBytes(id, cold.bytes.0));
+    let tube = Record::Tube(id, persisted, cold.without_bytes());
+    std::iter::once(tube).chain(shaping).chain(account).chain(bytes)
 }

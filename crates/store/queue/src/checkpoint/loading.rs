@@ -8,7 +8,7 @@ use roaring::RoaringTreemap;
 
 use crate::ids::{JobId, TubeId};
 use crate::state::validation::{Item, RestoreError, check_job, contradiction, require};
-use crate::state::{Body, ColdShelves, Job, Order, Place, Queue, Record};
+use crate::state::{Body, ColdShelves, Job, Order, Place, Queue, Record, Tube};
 
 /// The memory limit for jobs during a restore.
 pub struct HotLimit<'a> {
@@ -36,6 +36,8 @@ pub(super) struct Loading<'a> {
     evicted_ids: RoaringTreemap,
     /// The cold counts that [`Self::end`] adds to each tube.
     evicted: BTreeMap<TubeId, ColdShelves>,
+    /// The recorded bytes of the jobs that were cold at the checkpoint.
+    cold_bytes: BTreeMap<TubeId, u64>,
 }
 
 impl<'a> Loading<'a> {
@@ -48,11 +50,16 @@ impl<'a> Loading<'a> {
             candidates: None,
             evicted_ids: RoaringTreemap::new(),
             evicted: BTreeMap::new(),
+            cold_bytes: BTreeMap::new(),
         }
     }
 
     /// Accounts for a record that is about to be added, and rejects a duplicate job.
     pub(super) fn look_at(&mut self, queue: &Queue, record: &Record) -> Result<(), RestoreError> {
+        if let Record::ColdBytes(id, bytes) = record {
+            let is_new = self.cold_bytes.insert(*id, *bytes).is_none();
+            return require(is_new, Item::Tube(*id), "is recorded twice");
+        }
         let Record::Job(id, job) = record else { return Ok(()) };
         self.hot_bytes += job.hot_bytes();
         if let Some(candidates) = &mut self.candidates {
@@ -110,8 +117,16 @@ impl<'a> Loading<'a> {
         self.evicted.values().map(ColdShelves::jobs).sum()
     }
 
-    /// Adds the evicted jobs to the counts of their tubes.
+    /// Adds the recorded bytes and the evicted jobs to the cold counts of their tubes.
     pub(crate) fn end(self, queue: &mut Queue) -> Result<(), RestoreError> {
+        let has_cold = |tube: &Tube| tube.cold != ColdShelves::default();
+        let cold_tubes = queue.tubes.iter().filter(|(_, tube)| has_cold(tube)).count();
+        queue.are_bytes_known = cold_tubes == self.cold_bytes.len();
+        for (id, bytes) in self.cold_bytes {
+            let tube = queue.tubes.change(&id).filter(|tube| has_cold(tube));
+            let missing = contradiction(Item::Tube(id), "has bytes but no jobs on disk");
+            tube.ok_or(missing)?.cold.bytes += bytes;
+        }
         for (id, shelves) in self.evicted {
             let tube = queue.tubes.change(&id);
             let missing = contradiction(Item::Tube(id), "has jobs but does not exist");

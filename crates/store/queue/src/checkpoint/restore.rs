@@ -133,6 +133,7 @@ impl Queue {
             Record::Shaping(id, tube) => (Item::Tube(id), shaping.tubes.insert(id, tube).is_none()),
             Record::PoolClock(id, it) => (Item::Tube(id), shaping.clocks.insert(id, it).is_none()),
             Record::Account(id, it) => (Item::Tube(id), shaping.accounts.insert(id, it).is_none()),
+            Record::ColdBytes(..) => return Ok(()),
             Record::ExpiredSessions(expired) => {
                 self.expired_sessions = expired;
                 let is_valid = self.expired_sessions.is_within_limit();
@@ -284,6 +285,7 @@ impl Queue {
             let places = self.places(id);
             let cold = places.tube.cold;
             places.tube.urgent += cold.urgent;
+            places.tube.bytes += cold.bytes;
             places.counts.urgent += cold.urgent;
             places.counts.ready += cold[Order::Ready].count;
             places.counts.delayed += cold[Order::Delayed].count;
@@ -329,6 +331,7 @@ impl Queue {
                 }
             }
             self.job_counts.add_bytes(job);
+            tube.bytes += job.body.length();
             let mut places = Places {
                 id: job.tube,
                 tube,

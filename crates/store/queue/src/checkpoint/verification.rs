@@ -54,7 +54,9 @@ impl Queue {
             tubes.entry(job.tube).or_default()[1].add(&job, at);
         }
         tubes.into_iter().try_for_each(|(id, [recorded, found])| {
-            require(recorded == found, Item::Tube(id), "does not match its jobs in the run files")
+            // The bytes are only shown, so they are no reason to refuse a backup.
+            let is_same = recorded == found.without_bytes();
+            require(is_same, Item::Tube(id), "does not match its jobs in the run files")
         })
     }
 }

@@ -142,6 +142,7 @@ impl Queue {
         places.unlist(id, job.priority, job.state);
         let cold = &mut places.tube.cold;
         cold.urgent += u64::from(job.is_urgent());
+        cold.bytes += job.body.length();
         cold[shelf.order].count += 1;
         let first = cold[shelf.order].first;
         if first.is_none_or(|first| place < first) {
@@ -173,6 +174,7 @@ impl Queue {
         let next = if was_first { self.cold.first(shelf) } else { None };
         let mut places = self.places(job.tube);
         places.tube.cold.urgent -= u64::from(job.is_urgent());
+        places.tube.cold.bytes -= job.body.length();
         places.tube.cold[shelf.order].count -= 1;
         if was_first {
             places.set_cold_first(shelf.order, next);

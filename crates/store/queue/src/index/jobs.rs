@@ -77,7 +77,9 @@ impl Queue {
     pub(crate) fn insert_job(&mut self, id: JobId, job: Job) {
         let (tube, priority, state) = (job.tube, job.priority, job.state);
         self.job_counts.add_bytes(&job);
-        self.places(tube).enter(id, priority, state);
+        let mut places = self.places(tube);
+        places.tube.bytes += job.body.length();
+        places.enter(id, priority, state);
         self.look_at_tube(tube);
         assert!(self.jobs.insert(id, job), "{id:?} is not new");
     }
@@ -117,7 +119,7 @@ impl Queue {
     /// Removes a hot job, and drops its tube if that leaves it unused.
     pub(crate) fn remove_job(&mut self, id: JobId, by: Deleter) {
         let job = self.jobs.remove(&id).expect("a job that is removed exists");
-        self.leave_tube(job.tube, id, job.priority, job.state);
+        self.leave_tube(job.tube, id, job.priority, job.state, job.body.length());
         self.job_counts.remove_bytes(&job);
         self.failure_counts.leave(&job);
         if let Body::Cold(at) = job.body {
@@ -135,21 +137,30 @@ impl Queue {
     pub(crate) fn change_tube(&mut self, id: JobId, to: TubeId) {
         self.load(id);
         let failure = self.set_failure(id, None);
-        let Job { tube: from, priority, state, .. } = *self.job(id);
-        self.leave_tube(from, id, priority, state);
+        let Job { tube: from, priority, state, ref body, .. } = *self.job(id);
+        let bytes = body.length();
+        self.leave_tube(from, id, priority, state, bytes);
         let now = self.clock;
         let job = self.job_mut(id);
         (job.tube, job.created, job.tallies.timeouts) = (to, now, 0);
-        self.places(to).enter(id, priority, state);
+        let mut places = self.places(to);
+        places.tube.bytes += bytes;
+        places.enter(id, priority, state);
         self.set_failure(id, failure);
         self.tube_mut(to).persisted.total_jobs += 1;
         self.look_at_tube(to);
         self.drop_if_unused(from);
     }
 
-    fn leave_tube(&mut self, from: TubeId, id: JobId, priority: u32, state: JobState) {
+    fn leave_tube(&mut self, from: TubeId, id: JobId, priority: u32, state: JobState, bytes: u64) {
         self.places(from).leave(id, priority, state);
         let tube = self.tubes.change(&from).expect("a job's tube exists");
+        tube.bytes -= bytes;
+        // In a release, a figure that is only shown must not stop all members.
+        debug_assert!(
+            !self.are_bytes_known || tube.has_no_stray_bytes(),
+            "stray bytes in {tube:?}"
+        );
         if let JobState::Reserved { sequence, .. } = state {
             let times = RunTimes { returned: self.returned, now: self.clock };
             self.shaped.end_run(tube, sequence, times);

@@ -72,6 +72,8 @@ pub struct TubeStats {
     pub pause_time_left: u64,
     /// How long the next ready job has waited, not rounded. `None` if there is none.
     pub head_wait: Option<Duration>,
+    /// The total length of its jobs' bodies; `None` while they are [being counted](crate::ByteCount).
+    pub bytes: Option<u64>,
 }
 
 impl Queue {
@@ -179,6 +181,7 @@ impl Queue {
             pause: pause.map_or(0, |pause| u64::from(pause.length)),
             pause_time_left: pause.map_or(0, |pause| pause.until.since(now).as_secs()),
             head_wait: self.head_ready_since(id, tube).map(|since| now.since(since)),
+            bytes: self.known_bytes(tube.bytes),
         }
     }
 

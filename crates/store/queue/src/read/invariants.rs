@@ -20,6 +20,12 @@ impl Queue {
         };
         // The copy has all bodies in memory, so its byte counts are recomputed from the original.
         derived.evict_jobs(self.cold.all().into_iter().map(|(id, _)| id).collect());
+        if !self.are_bytes_known {
+            // Only the hot part of the tubes' bytes can be checked.
+            for (id, tube) in self.tubes.iter() {
+                derived.add_cold_bytes(*id, tube.cold.bytes - derived.tube(*id).cold.bytes);
+            }
+        }
         let sum = |bytes: fn(&Job) -> u64| self.jobs.iter().map(|(_, job)| bytes(job)).sum();
         derived.job_counts.hot_bytes = sum(Job::hot_bytes);
         derived.job_counts.loose_bytes = sum(Job::loose_bytes);

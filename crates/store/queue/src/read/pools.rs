@@ -82,6 +82,7 @@ impl Queue {
             total_jobs: pool.persisted.total_jobs,
             cmd_delete: pool.persisted.deletes,
             head_wait: next.map(|since| now.since(since)),
+            bytes: self.known_bytes(pool.jobs.bytes),
             ..self.stats_of_tube(id, now)
         })
     }

@@ -63,6 +63,7 @@ impl Backup {
             | Record::PoolClock(..)
             | Record::Shaping(..)
             | Record::Account(..)
+            | Record::ColdBytes(..)
             | Record::WaitScope(..)
             | Record::Failed(..)
             | Record::ExpiredSessions(_)

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::num::Wrapping;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::{Index, IndexMut, Range};
 
@@ -108,6 +109,9 @@ pub struct ColdShelves {
     shelves: [ColdShelf; 3],
     /// Cold ready jobs that count as urgent.
     pub(crate) urgent: u64,
+    /// The total length of their bodies. A released record cannot gain a field, so this has one of its own.
+    #[serde(skip)]
+    pub(crate) bytes: Wrapping<u64>,
 }
 
 /// What the queue remembers of a shelf.
@@ -136,9 +140,15 @@ impl ColdShelves {
         self.shelves.iter().map(|shelf| shelf.count).sum()
     }
 
+    /// What the record of a tube has of them.
+    pub(crate) fn without_bytes(self) -> Self {
+        Self { bytes: Wrapping(0), ..self }
+    }
+
     /// Counts a job in that is on the shelf, where it is at `place`.
     pub(crate) fn add(&mut self, job: &Job, (shelf, place): (Shelf, Place)) {
         self.urgent += u64::from(job.is_urgent());
+        self.bytes += job.body.length();
         let shelf = &mut self[shelf.order];
         shelf.count += 1;
         shelf.first = Some(shelf.first.map_or(place, |first| first.min(place)));
@@ -147,6 +157,7 @@ impl ColdShelves {
     /// Adds the counts of others.
     pub(crate) fn add_all(&mut self, others: &Self) {
         self.urgent += others.urgent;
+        self.bytes += others.bytes;
         for (shelf, other) in self.shelves.iter_mut().zip(&others.shelves) {
             shelf.count += other.count;
             shelf.first = shelf.first.into_iter().chain(other.first).min();

@@ -125,6 +125,8 @@ pub struct Queue {
     pub(crate) key_order: KeyOrder,
     pub(crate) deadlines: Deadlines,
     pub(crate) job_counts: JobCounts,
+    /// False while the bytes of the tubes lack those of some cold jobs. See `index::bytes`.
+    pub(crate) are_bytes_known: bool,
     /// Checkpoints keep them too, because cold jobs are not read at a start.
     pub(crate) failure_counts: FailureCounts,
     /// Pairs of a session and a tube that it watches. `default` does not count.
@@ -217,6 +219,7 @@ impl Queue {
             key_order: KeyOrder::new(),
             deadlines: Deadlines::default(),
             job_counts: JobCounts::default(),
+            are_bytes_known: true,
             failure_counts: FailureCounts::default(),
             watches: 0,
             tables: TableCounts::default(),
@@ -276,6 +279,8 @@ impl Queue {
 pub(crate) struct Checkpoint {
     /// The records that are not in a table and were not handed out yet.
     pub(crate) head: VecDeque<Record>,
+    /// At its beginning, the bytes of the cold jobs were known, and the level had a record for them.
+    pub(crate) has_cold_bytes: bool,
 }
 
 /// The jobs of a session that is ending, in the order in which they become ready again. It is derived

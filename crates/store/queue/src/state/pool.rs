@@ -295,6 +295,7 @@ fn counts_of(tube: &Tube) -> TubeCounts {
         reserved: tube.reserved,
         delayed: tube.count(Order::Delayed),
         buried: tube.count(Order::Buried),
+        bytes: tube.bytes,
     };
     TubeCounts { current, total_jobs: tube.persisted.total_jobs, deletes: tube.persisted.deletes }
 }

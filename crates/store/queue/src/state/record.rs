@@ -80,6 +80,8 @@ pub enum Record {
     PoolClock(TubeId, VirtualClock),
     /// What a tube has had of its pool's workers.
     Account(TubeId, Account),
+    /// The total length of the bodies of a tube's cold jobs, if it has any. Without it, they are [counted](crate::ByteCount).
+    ColdBytes(TubeId, u64),
 }
 
 /// The continuation in a record.

@@ -1,5 +1,6 @@
 //! The additional state of a *shaped* tube: one that is in a pool or has a rate limit.
 
+use std::num::Wrapping;
 use std::time::Duration;
 
 use beanpole_protocol::TubeRules;
@@ -64,6 +65,7 @@ pub(crate) struct CurrentJobs {
     pub(crate) reserved: u64,
     pub(crate) delayed: u64,
     pub(crate) buried: u64,
+    pub(crate) bytes: Wrapping<u64>,
 }
 
 impl CurrentJobs {
@@ -74,6 +76,7 @@ impl CurrentJobs {
         self.reserved = self.reserved - old.reserved + new.reserved;
         self.delayed = self.delayed - old.delayed + new.delayed;
         self.buried = self.buried - old.buried + new.buried;
+        self.bytes += new.bytes - old.bytes;
     }
 }
 

@@ -1,6 +1,7 @@
 //! A tube, with the indexes over its jobs and over those who wait for them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::Wrapping;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,8 @@ pub(crate) struct Tube {
     pub(crate) reserved: u64,
     /// Ready jobs that count as urgent.
     pub(crate) urgent: u64,
+    /// The total length of its jobs' bodies. See `index::bytes`.
+    pub(crate) bytes: Wrapping<u64>,
     /// Sessions that use it.
     pub(crate) using: u64,
     /// Sessions that watch it.
@@ -105,6 +108,7 @@ impl Tube {
             cold: ColdShelves::default(),
             reserved: 0,
             urgent: 0,
+            bytes: Wrapping(0),
             using: 0,
             watching: 0,
             waiters: BTreeSet::new(),

@@ -460,6 +460,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("transfer", super::transfers::sample()));
     records.extend(time_shares());
     records.extend(exemptions_and_deliveries());
+    records.push(("bytes of cold jobs", Record::ColdBytes(TubeId(900), 300)));
     golden::check(
         RECORDS,
         &records,

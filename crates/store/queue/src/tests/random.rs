@@ -430,6 +430,9 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
         let chains = [replaced.running_digest(), walked.queue.running_digest()];
         assert_eq!(chains, [plain.running_digest(); 2]);
         assert_eq!(plain.counters(), replaced.counters());
+        if walked.queue.are_bytes_known {
+            assert!(plain.tube_bytes_behind(None).eq(walked.queue.tube_bytes_behind(None)));
+        }
         assert!(plain.tube_names().eq(replaced.tube_names()));
         if world.random.one_in(50) {
             replaced = Queue::restore(replaced.records(), Box::new(ColdInMemory::default()))
@@ -448,6 +451,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     let kept = walked.cold.reserved_bodies();
     assert!(kept > ops / 500, "only {kept} bodies of held jobs were cold");
     assert!(walked.restores > ops / 5_000, "only {} restores", walked.restores);
+    assert!(walked.counts > 0, "the bytes of cold jobs were never counted");
     assert!(returns >= ops / 50_000, "only {returns} entries before all of a member were served");
     assert!(ledger.refused > ops / 100, "only {} ops were refused", ledger.refused);
     assert!(ledger.held_back > ops / 100, "room was scarce for {} ops only", ledger.held_back);

@@ -33,6 +33,9 @@ pub(super) struct Checkpointed {
     pub(super) evicted: u64,
     /// How often an entry was interrupted.
     pub(super) pauses: u64,
+    /// The count of the cold jobs' bytes that is in progress, and how many were finished.
+    count: Option<ByteCount>,
+    pub(super) counts: u64,
 }
 
 impl Checkpointed {
@@ -41,7 +44,8 @@ impl Checkpointed {
         let mut queue = Queue::new();
         queue.cold = Box::new(cold.clone());
         let (records, since, frozen) = (None, Vec::new(), ColdModel::default());
-        Self { queue, records, since, restores: 0, cold, frozen, evicted: 0, pauses: 0 }
+        let (restores, evicted, pauses, counts) = (0, 0, 0, 0);
+        Self { queue, records, since, restores, cold, frozen, evicted, pauses, count: None, counts }
     }
 
     pub(super) fn step(&mut self, random: &mut Random) {
@@ -52,6 +56,9 @@ impl Checkpointed {
         if random.one_in(20) {
             self.queue.recall(self.cold.ids().into_iter().take(random.below(50) as usize));
             self.queue.recall_bodies(&[ColdModel::FILE].into());
+        }
+        if random.one_in(4) {
+            self.count_bytes();
         }
         match &mut self.records {
             None => {
@@ -74,6 +81,18 @@ impl Checkpointed {
         }
     }
 
+    /// Finishes the count that is in progress, or begins one if the queue needs it.
+    fn count_bytes(&mut self) {
+        match self.count.take() {
+            Some(count) => {
+                self.queue.finish_byte_count(count);
+                self.queue.check_invariants();
+                self.counts += 1;
+            }
+            None => self.count = crate::tests::bytes::count(&self.queue),
+        }
+    }
+
     /// Restores what was checkpointed, by way of bytes, and catches up.
     fn restore(&mut self) {
         let records = self.records.take().expect("they were just fetched");
@@ -93,7 +112,7 @@ impl Checkpointed {
         assert_eq!(restored.digest(), self.queue.digest());
         assert_eq!(restored.running_digest(), self.queue.running_digest());
         assert_eq!(restored.counters(), self.queue.counters());
-        self.queue = restored;
+        (self.queue, self.count) = (restored, None);
         self.restores += 1;
         self.forget();
     }
