@@ -242,7 +242,8 @@ async fn flip(cluster: &Cluster, member: usize, dir: &str, lasts: u64) -> Result
     else {
         return Ok(());
     };
-    let (bit, around) = (1 << within(0..8), offset - CONTEXT_BYTES..offset + 1);
+    // Mostly two bits, because one is usually corrected.
+    let (bit, around) = ((1 << within(0..8)) | 1, offset - CONTEXT_BYTES..offset + 1);
     let mut damaged = Vec::new();
     host.machine.disk().edit(&path, |bytes| {
         bytes[offset] ^= bit;

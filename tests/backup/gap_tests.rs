@@ -67,7 +67,8 @@ impl Scene {
         let log = self.data.join("wal/log-1");
         let mut bytes = fs::read(&log).expect("it exists");
         let at = memchr::memmem::find(&bytes, DAMAGED.as_bytes()).expect("it was logged");
-        bytes[at] ^= 1;
+        // One bit would be corrected.
+        bytes[at] ^= 3;
         fs::write(log, bytes).expect("it can be written");
         let from = std::mem::replace(&mut self.data, self.scratch.path().join("recovered"));
         let report = run_well(&["recover"], &[("--from", &from), ("--to", &self.data)]);

@@ -148,16 +148,17 @@ fn recover(data: &Path, damage: Damage) -> (String, BTreeSet<String>) {
     (report, found)
 }
 
+/// Flips two bits, because one would be corrected.
 fn flip(file: &Path, place: usize) {
     let mut bytes = fs::read(file).expect("it is there");
-    bytes[place] ^= 1;
+    bytes[place] ^= 3;
     fs::write(file, bytes).expect("it can be written");
 }
 
 /// The text after [`flip`] has changed its first byte.
 fn flipped(text: &str) -> String {
     let mut bytes = text.as_bytes().to_owned();
-    bytes[0] ^= 1;
+    bytes[0] ^= 3;
     String::from_utf8(bytes).expect("it is ASCII")
 }
 

@@ -64,7 +64,8 @@ fn a_damaged_identity_and_a_damaged_log_are_refused() {
         let data = used_directory();
         let path = data.path().join(part);
         let mut bytes = fs::read(&path).expect("a server has made it");
-        bytes[place] ^= 1;
+        // One bit would be corrected.
+        bytes[place] ^= 3;
         fs::write(&path, bytes).expect("it can be written");
         expect_refused(data.path(), part);
     }

@@ -1,4 +1,4 @@
-//! A bit of a file changes on the disk. The member must not serve damaged data. It repairs a checkpoint or a run file
+//! One or two bits of a file change on the disk. The member must not serve damaged data. It repairs a checkpoint or a run file
 //! by itself. With a damaged log, it refuses to start and is replaced, or does not need that part of the file.
 //!
 //! Only one member is damaged at a time. In a log, damage to what the last sync wrote looks like a torn end,
@@ -191,7 +191,8 @@ impl Spot {
         }
         let start = random.index(written);
         let at = (start..written).find(|&at| bytes[at] != 0).expect("the last one is not zero");
-        let bit = 1 << random.within(0..8);
+        // Mostly two bits, because one is usually corrected.
+        let bit = (1 << random.within(0..8)) | 1;
         let end = bytes.len().min(at + AROUND);
         Ok(Self { path: path.to_owned(), at, bit, around: bytes[at..end].to_vec() })
     }

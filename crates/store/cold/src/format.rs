@@ -258,6 +258,11 @@ impl Footer {
         (footer.version != VERSION || footer.is_plausible()).then_some(footer)
     }
 
+    /// Whether it is of this version, and ends the run `uid` with so many bytes.
+    pub(super) fn belongs_to(&self, uid: RunUid, file_bytes: u64) -> bool {
+        (self.version, self.uid, self.file_bytes) == (VERSION, uid, file_bytes)
+    }
+
     fn is_plausible(&self) -> bool {
         let after = |from: u64, pages: u32| from.checked_add(u64::from(pages) * PAGE_BYTES as u64);
         let end = self.summary_at.checked_add(self.summary_bytes() + FOOTER_BYTES as u64);

@@ -27,6 +27,7 @@ mod hints;
 mod id_sorter;
 mod lookup;
 mod lru;
+mod mend;
 mod pages;
 mod plan;
 mod read_ahead;
@@ -54,6 +55,7 @@ pub use self::exchange::{Arriving, Exchange, OnPiece, RunId};
 pub use self::files::{OPEN_FILES_MAX, OnChange, RunOptions};
 pub use self::format::name;
 pub use self::full_disk::Unwritten;
+pub use self::mend::mend;
 pub use self::plan::{
     COMPACTION_RECORDS_MAX, COMPACTION_RUNS, CompactionPlan, MOVED_BYTES_MAX, OVERLAP_MAX,
 };

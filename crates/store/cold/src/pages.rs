@@ -108,7 +108,7 @@ pub(super) fn open_page(
     (u32_at(page, 4) == page_crc(uid, offset, page)).then_some((number, count as usize, payload))
 }
 
-fn page_crc(uid: RunUid, offset: u64, page: &[u8]) -> u32 {
+pub(super) fn page_crc(uid: RunUid, offset: u64, page: &[u8]) -> u32 {
     let mut hasher = Hasher::new();
     hasher.update(&uid.0.to_le_bytes());
     hasher.update(&offset.to_le_bytes());

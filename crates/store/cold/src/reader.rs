@@ -1,4 +1,4 @@
-//! Reads the file of a run.
+//! Reads the file of a run. One flipped bit in anything but a body is corrected in memory (`mend`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +9,12 @@ use super::check::RunCheck;
 use super::excerpts::Advance;
 use super::files::{Files, Page};
 use super::format::{self, FOOTER_BYTES, Footer, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
-use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry, BlockRecord};
+use super::mend;
+use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry, BlockRecord, PageKind};
 use super::{BodyPointer, Place, RunUid, Stored};
 use beanpole_wal::background::PIECE_BYTES_MAX;
 use beanpole_wal::error::{Context, Fault, Part, StorageError};
+use beanpole_wal::flipped_bit;
 
 /// A durable run. Its footer is verified. Its summary is empty if only its bodies are needed.
 pub(super) struct RunFile {
@@ -44,20 +46,23 @@ impl RunFile {
         if length != file_bytes || length < (HEAD_BYTES + FOOTER_BYTES) as u64 {
             return Err(files.damaged(uid, length, "the file is truncated"));
         }
-        let footer = files.read(uid, footer_at, FOOTER_BYTES)?;
+        let mut footer = files.read(uid, footer_at, FOOTER_BYTES)?;
+        flipped_bit::correct_head(&mut footer);
         let footer = Footer::decode(footer.as_slice().try_into().expect("read with that length"));
         let footer = footer.ok_or_else(|| files.damaged(uid, footer_at, "invalid footer"))?;
         check_footer(files, uid, &footer)?;
         if footer.file_bytes != file_bytes || footer.crc() != foot_crc {
             return Err(files.damaged(uid, footer_at, "invalid footer"));
         }
-        let head = files.read(uid, 0, HEAD_BYTES)?;
+        let mut head = files.read(uid, 0, HEAD_BYTES)?;
+        flipped_bit::correct_head(&mut head);
         if !format::is_head_of(head.as_slice().try_into().expect("read with that length"), uid) {
             return Err(files.damaged(uid, 0, "invalid header"));
         }
         let mut summary = Summary::default();
         if content == Content::All {
-            let bytes = files.read(uid, footer.summary_at, footer.summary_bytes() as usize)?;
+            let mut bytes = files.read(uid, footer.summary_at, footer.summary_bytes() as usize)?;
+            mend::correct_summary(&mut bytes, &footer);
             let damaged = || files.damaged(uid, footer.summary_at, "invalid summary");
             summary = Summary::decode(&bytes, &footer).ok_or_else(damaged)?;
         }
@@ -255,8 +260,9 @@ impl RunFile {
         if entry.length as usize > BLOCK_BYTES_MAX {
             return Err(damaged());
         }
-        let bytes = self.files.read(self.uid(), entry.offset, entry.length as usize)?;
-        let block = Block::decode((self.uid(), entry.offset), bytes);
+        let at = (self.uid(), entry.offset);
+        let decode = |bytes| Block::decode(at, bytes);
+        let block = self.read_page(PageKind::Records, at, entry.length as usize, decode)?;
         block.filter(|block| block.first == entry.first).ok_or_else(damaged)
     }
 
@@ -298,8 +304,8 @@ impl RunFile {
         if let Some(Page::Index(page)) = self.files.cached(key) {
             return Ok(page);
         }
-        let bytes = self.files.read(self.uid(), offset, PAGE_BYTES)?;
-        let page = pages::decode_index_page(key, &bytes);
+        let decode = |bytes: Vec<u8>| pages::decode_index_page(key, &bytes);
+        let page = self.read_page(PageKind::Index, key, PAGE_BYTES, decode)?;
         let page = page.filter(|(found, _)| *found as usize == number);
         let (_, entries) =
             page.ok_or_else(|| self.damaged(offset, "invalid position index page"))?;
@@ -314,13 +320,29 @@ impl RunFile {
         if let Some(Page::Ids(page)) = self.files.cached(key) {
             return Ok(page);
         }
-        let bytes = self.files.read(self.uid(), offset, PAGE_BYTES)?;
-        let page = pages::decode_id_page(key, &bytes);
+        let decode = |bytes: Vec<u8>| pages::decode_id_page(key, &bytes);
+        let page = self.read_page(PageKind::Ids, key, PAGE_BYTES, decode)?;
         let page = page.filter(|(found, _)| *found as usize == number);
         let (_, entries) = page.ok_or_else(|| self.damaged(offset, "invalid id index page"))?;
         let page = Arc::new(entries);
         self.files.cache(key, Page::Ids(page.clone()));
         Ok(page)
+    }
+
+    /// Reads a block or page; `None` if it is damaged beyond a correction. An intact one is hashed only once.
+    fn read_page<T>(
+        &self,
+        kind: PageKind,
+        (uid, offset): (RunUid, u64),
+        length: usize,
+        decode: impl Fn(Vec<u8>) -> Option<T>,
+    ) -> Result<Option<T>, StorageError> {
+        if let Some(page) = decode(self.files.read(uid, offset, length)?) {
+            return Ok(Some(page));
+        }
+        let mut bytes = self.files.read(uid, offset, length)?;
+        mend::correct_page(kind, (uid, offset), &mut bytes);
+        Ok(decode(bytes))
     }
 
     /// The only page that can have this id, if there is one.

@@ -265,7 +265,11 @@ impl Scrubber {
     async fn check(&self, file: DataFile, pause: Duration) {
         // Damage that another reader finds meanwhile may be in a part that this one has passed.
         let was_damaged = self.damage.affects(&[file]);
-        let result = self.read(file, pause).await;
+        let mut result = self.read(file, pause).await;
+        let mend = move |it: &Self| it.confirm_ownership() && it.damage.files.mend(file);
+        if result.as_ref().is_err_and(StorageError::is_damage) && self.blocking(mend).await {
+            result = self.read(file, pause).await;
+        }
         let known = self.unverified.lock().get(&file).cloned();
         let record = move |it: &Self| match result {
             Ok(()) => {

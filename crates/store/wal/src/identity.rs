@@ -14,6 +14,7 @@ use nix::unistd::{AccessFlags, faccessat};
 
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
+use crate::flipped_bit;
 use crate::lock::{self, Held, Whereabouts};
 use crate::privacy;
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
@@ -352,6 +353,8 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StorageErr
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(damaged(file)),
         read => {
             read.context(Part::Directory, "read", &file)?;
+            // The next start writes the file again.
+            flipped_bit::correct_head(&mut bytes);
             decode(&bytes, file).map(Some)
         }
     }
@@ -529,12 +532,16 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_and_no_cut_is_accepted() {
+    fn one_flipped_bit_is_corrected_and_two_bits_or_a_cut_are_refused() {
         let disk = SimDisk::new();
-        drop(open(&disk, false).unwrap());
+        let whole = open(&disk, false).unwrap().identity();
         let file = Path::new("/data/identity");
+        let flip = |bit: usize| disk.edit(file, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
         for bit in 0..FILE_BYTES * 8 {
-            disk.edit(file, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
+            let other = (bit + 101) % (FILE_BYTES * 8);
+            flip(bit);
+            assert_eq!(open(&disk, false).unwrap().identity(), whole, "{bit}");
+            flip(other);
             assert!(
                 matches!(
                     open(&disk, false),
@@ -542,7 +549,8 @@ mod tests {
                 ),
                 "{bit}"
             );
-            disk.edit(file, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
+            flip(bit);
+            flip(other);
         }
         assert!(open(&disk, false).is_ok());
         disk.edit(file, |bytes| bytes.truncate(FILE_BYTES - 1));

@@ -8,6 +8,7 @@ pub mod background;
 mod blocks;
 pub mod checkpoint;
 pub mod error;
+pub mod flipped_bit;
 pub mod founding;
 pub mod identity;
 pub mod lock;

@@ -50,10 +50,11 @@ fn storage(error: &OpenError) -> (Part, &Fault) {
     }
 }
 
+/// Flips two bits, because one would be corrected.
 fn flip(disk: &SimDisk, path: &Path, place: impl FnOnce(usize) -> usize) {
     let flipped = disk.edit(path, |bytes| {
         let place = place(bytes.len());
-        bytes[place] ^= 1;
+        bytes[place] ^= 3;
     });
     assert!(flipped, "{} is there", path.display());
 }

@@ -53,7 +53,7 @@ pub(super) fn read_all(run: &RunFile, places: &[Place]) -> Result<(), StorageErr
     Ok(())
 }
 
-fn places(count: u64) -> Vec<Place> {
+pub(super) fn places(count: u64) -> Vec<Place> {
     let mut places: Vec<_> =
         (0..count).map(|id| place(id % 7, id * 7919 % 1000, 10 + id * 3)).collect();
     places.sort();
@@ -100,7 +100,7 @@ fn ids_that_do_not_fit_in_memory_are_sorted_on_disk() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn no_flipped_bit_and_no_cut_goes_unnoticed() {
+fn no_two_flipped_bits_and_no_cut_go_unnoticed() {
     let disk = SimDisk::new();
     let places = places(30);
     let written = write(&disk, places.iter().copied().map(record).collect()).unwrap();
@@ -109,13 +109,13 @@ fn no_flipped_bit_and_no_cut_goes_unnoticed() {
     let whole = disk.bytes(&path).unwrap();
     let read = || open(&disk, listed, Content::All).and_then(|run| read_all(&run, &places));
     for at in 0..whole.len() {
-        disk.edit(&path, |bytes| bytes[at] ^= 1 << (at % 8));
+        disk.edit(&path, |bytes| bytes[at] ^= 3 << (at % 7));
         let found = read();
         let Err(StorageError { path: file, fault: Fault::Damaged { .. }, .. }) = &found else {
             panic!("byte {at}: {found:?}")
         };
         assert_eq!(file, &path);
-        disk.edit(&path, |bytes| bytes[at] ^= 1 << (at % 8));
+        disk.edit(&path, |bytes| bytes[at] ^= 3 << (at % 7));
     }
     for length in (0..whole.len()).step_by(61) {
         disk.edit(&path, |bytes| bytes.truncate(length));

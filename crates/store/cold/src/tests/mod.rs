@@ -17,6 +17,7 @@ mod cost;
 mod file;
 mod full_disk;
 mod golden;
+mod mend;
 mod model;
 mod set;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use beanpole_cold::{RunCheck, RunUid};
+use beanpole_system::chain::Chain;
 use beanpole_system::disk::Disk;
 use beanpole_wal::Owner;
 use beanpole_wal::checkpoint::{self, CheckpointReader};
@@ -163,6 +164,24 @@ impl DataFiles {
                 FileCheck::Segment(Box::new(check))
             }
         })
+    }
+
+    /// Corrects the flipped bits in a run file's records and indexes, and returns whether there were any. The other
+    /// files need none of that, because new checkpoints replace them.
+    pub(crate) fn mend(&self, file: DataFile) -> bool {
+        let (DataFile::Run(uid), path) = (file, self.path(file)) else { return false };
+        let Ok(open) = self.disk.open(&path) else { return false };
+        match beanpole_cold::mend(&*open, &path, RunUid(uid)) {
+            Ok(0) => false,
+            Ok(bits) => {
+                tracing::warn!(target: "beanpole", path = %path.display(), bits, "corrected flipped bits in a run file");
+                true
+            }
+            Err(error) => {
+                tracing::warn!(target: "beanpole", "{}", Chain(&error));
+                false
+            }
+        }
     }
 
     /// Verifies all of `file`, or a copy of it, at `path`.

@@ -231,7 +231,8 @@ async fn a_run_file_that_is_damaged_is_refused_and_comes_again() {
         let path = data().join("runs").join(name);
         let is_there = disk.edit(&path, |bytes| {
             let place = bytes.len() - from_end;
-            bytes[place] ^= 1;
+            // One bit might be corrected.
+            bytes[place] ^= 3;
         });
         assert!(is_there, "{name}");
     };

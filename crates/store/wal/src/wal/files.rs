@@ -198,6 +198,7 @@ impl SegmentFile {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => None,
             read => {
                 read.context(Part::Log, "read", &path)?;
+                crate::flipped_bit::correct_head(&mut bytes);
                 Head::decode(&bytes, &path)?.filter(|head| head.owner == shared.options.owner)
             }
         };

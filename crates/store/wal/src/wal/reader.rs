@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::EntryId;
 use super::index::Extent;
-use super::record::{ALIGNMENT, Frame, HEADER_BYTES, Header, Invalid, Kind};
+use super::record::{ALIGNMENT, Frame, HEADER_BYTES, Header, Invalid, Kind, record_bytes};
 use super::shared::Shared;
 use super::types::next_after;
 use crate::Owner;
@@ -63,6 +63,28 @@ impl<'a> Scanner<'a> {
             let payload = payload..payload + header.length as usize;
             Record { header, crc, bytes: bytes as u64, payload }
         }))
+    }
+
+    /// Reads a record that is known to be written, and corrects one flipped bit. A torn write must not get here,
+    /// because those are so common that one would pass for a flipped bit.
+    pub(super) fn written_record(&mut self, offset: u64) -> io::Result<Result<Record, Invalid>> {
+        let (read, room) = (self.record(offset)?, self.end.saturating_sub(offset));
+        if read.is_ok() || room < HEADER_BYTES as u64 {
+            return Ok(read);
+        }
+        for length in Frame::possible_lengths(&self.buffer[(offset - self.start) as usize..]) {
+            let bytes = record_bytes(length as usize);
+            if bytes as u64 > room {
+                continue;
+            }
+            self.fill(offset, bytes)?;
+            let at = (offset - self.start) as usize;
+            if self.frame.correct(&mut self.buffer[at..at + bytes], length, offset) {
+                return self.record(offset);
+            }
+            self.buffer.clear();
+        }
+        Ok(read)
     }
 
     /// The payload of `record`, which must be the last one that was read.
@@ -147,7 +169,7 @@ impl Batch {
         let mut scanner = Scanner::new(file, owner, segment.number, segment.bytes);
         let mut offset = extent.offset;
         loop {
-            let read = scanner.record(offset).context(Part::Log, "read", &segment.path)?;
+            let read = scanner.written_record(offset).context(Part::Log, "read", &segment.path)?;
             let record = read.map_err(|_| lost_record(&segment.path, offset))?;
             offset += record.bytes;
             let index = record.header.id.index;

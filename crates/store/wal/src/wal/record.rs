@@ -4,7 +4,7 @@
 //!  0 magic      4     24 sequence     8     48 entry term    8
 //!  4 crc        4     32 synced upto  8     56 entry member  8
 //!  8 kind       4     40 chain        4     64 entry index   8
-//! 12 length     4     44 zero         4     72 payload, filled with zeros to a multiple of 8
+//! 12 length     4     44 sum          4     72 payload, filled with zeros to a multiple of 8
 //! 16 segment    8
 //! ```
 //!
@@ -13,12 +13,14 @@
 //! it is left from before the segment was recycled. *Sequence* numbers all records of a log, votes
 //! and marks too. *Synced upto* is the greatest sequence that was synced when the record was
 //! encoded, and *chain* the CRC of the record before. By these two, recovery tells an incomplete
-//! write from damage.
+//! write from damage. *Sum* is 0, or from format 7 a second checksum of a long payload, which confirms the correction
+//! of a [flipped bit](crate::flipped_bit).
 
 use crc32fast::Hasher;
 
 use super::EntryId;
 use crate::Owner;
+use crate::flipped_bit::{self, SHORT_BYTES_MAX};
 use beanpole_system::bytes_at::{u32_at, u64_at};
 
 /// The length of the header, which precedes the payload.
@@ -67,6 +69,7 @@ pub(super) struct Header {
     pub(super) sequence: u64,
     pub(super) synced_upto: u64,
     pub(super) chain: u32,
+    pub(super) has_sum: bool,
     pub(super) id: EntryId,
 }
 
@@ -113,7 +116,8 @@ impl Frame {
         record[24..32].copy_from_slice(&header.sequence.to_le_bytes());
         record[32..40].copy_from_slice(&header.synced_upto.to_le_bytes());
         record[40..44].copy_from_slice(&header.chain.to_le_bytes());
-        record[44..48].fill(0);
+        let sum = if header.has_sum { sum(record) } else { 0 };
+        record[44..48].copy_from_slice(&sum.to_le_bytes());
         record[48..56].copy_from_slice(&header.id.term.to_le_bytes());
         record[56..64].copy_from_slice(&header.id.member.to_le_bytes());
         record[64..72].copy_from_slice(&header.id.index.to_le_bytes());
@@ -140,7 +144,7 @@ impl Frame {
     /// Verifies a whole record. Returns its header and its CRC.
     pub(super) fn check(&self, record: &[u8], offset: u64) -> Result<(Header, u32), Invalid> {
         let crc = u32_at(record, 4);
-        if self.crc(record, offset) != crc || u32_at(record, 44) != 0 {
+        if self.crc(record, offset) != crc {
             return Err(Invalid::Checksum);
         }
         let header = Header {
@@ -150,6 +154,7 @@ impl Frame {
             sequence: u64_at(record, 24),
             synced_upto: u64_at(record, 32),
             chain: u32_at(record, 40),
+            has_sum: u32_at(record, 44) != 0,
             id: EntryId {
                 term: u64_at(record, 48),
                 member: u64_at(record, 56),
@@ -164,6 +169,25 @@ impl Frame {
         Ok((header, crc))
     }
 
+    /// The lengths of the payload that a header with at most one flipped bit may have had.
+    pub(super) fn possible_lengths(header: &[u8]) -> impl Iterator<Item = u32> + use<> {
+        let claimed = u32_at(header, 12);
+        std::iter::once(claimed).chain((0..u32::BITS).map(move |bit| claimed ^ (1 << bit)))
+    }
+
+    /// Corrects one flipped bit in a record whose payload has this `length`. If it returns false, it may have changed
+    /// `record` wrongly.
+    pub(super) fn correct(&self, record: &mut [u8], length: u32, offset: u64) -> bool {
+        if length != u32_at(record, 12) {
+            record[12..16].copy_from_slice(&length.to_le_bytes());
+            return self.check(record, offset).is_ok();
+        }
+        let computed = self.crc(record, offset);
+        flipped_bit::correct_framed(record, 4, computed)
+            && length == u32_at(record, 12)
+            && (record.len() <= SHORT_BYTES_MAX || u32_at(record, 44) == sum(record))
+    }
+
     fn crc(&self, record: &[u8], offset: u64) -> u32 {
         let mut hasher = self.hasher.clone();
         hasher.update(&offset.to_le_bytes());
@@ -171,6 +195,16 @@ impl Frame {
         hasher.update(&record[8..]);
         hasher.finalize()
     }
+}
+
+/// The sum of a record's payload, which is never 0. It adds, so it notices other damage than a CRC, and costs far less.
+fn sum(record: &[u8]) -> u32 {
+    let (words, rest) = record[HEADER_BYTES..].as_chunks();
+    let total = words.iter().fold(0, |total, word| u128::from_le_bytes(*word).wrapping_add(total));
+    let mut hasher = Hasher::new();
+    hasher.update(&total.to_le_bytes());
+    hasher.update(rest);
+    hasher.finalize().max(1)
 }
 
 impl Kind {
@@ -220,6 +254,7 @@ mod tests {
             sequence: 20,
             synced_upto: 18,
             chain: 0xABCD,
+            has_sum: false,
             id,
         };
         let mut record = vec![0; record_bytes(5)];
@@ -245,6 +280,26 @@ mod tests {
         assert_eq!(Frame::new(OWNER, 4).check(&record, 136), Err(Invalid::Checksum));
         let elsewhere = Frame::new(OWNER, 5).claimed_bytes(&record[..HEADER_BYTES], 80);
         assert_eq!(elsewhere, Err(Invalid::Foreign));
+    }
+
+    /// The checksum is forged, because chance would need thousands of attempts.
+    #[test]
+    fn a_long_record_is_corrected_only_if_its_sum_confirms_that() {
+        let (frame, length) = (Frame::new(OWNER, 4), 5000);
+        for (has_sum, is_sector_bad) in [(true, false), (true, true), (false, false)] {
+            let mut record = vec![7; record_bytes(length as usize)];
+            frame.finish(&mut record, &Header { length, has_sum, ..sample().0 }, 128);
+            let whole = record.clone();
+            if is_sector_bad {
+                record[512..1024].fill(0);
+                let crc = frame.crc(&record, 128);
+                record[4..8].copy_from_slice(&crc.to_le_bytes());
+            }
+            record[3000] ^= 16;
+            let is_corrected = frame.correct(&mut record, length, 128);
+            assert_eq!(is_corrected, has_sum && !is_sector_bad);
+            assert!(!is_corrected || record == whole);
+        }
     }
 
     #[test]

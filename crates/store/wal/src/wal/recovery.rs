@@ -324,7 +324,7 @@ impl Copy<'_> {
         let mut offset = HEAD_BYTES as u64;
         let mut written = offset;
         while offset < end {
-            let read = scanner.record(offset).context(Part::Log, "read", &found.path)?;
+            let read = scanner.written_record(offset).context(Part::Log, "read", &found.path)?;
             let record = read.map_err(|_| lost_record(&found.path, offset))?;
             let start = buffer.len();
             buffer.resize(start + record.bytes as usize, 0);
@@ -375,7 +375,7 @@ fn synced_end(head: &Head, found: &SegmentFile, replay: &Replay) -> Result<u64, 
     let mut scanner = Scanner::new(&*file, head.owner, head.number, replay.end.offset);
     let mut offset = HEAD_BYTES as u64;
     for _ in head.first_sequence..=replay.synced_upto {
-        let read = scanner.record(offset).context(Part::Log, "read", &found.path)?;
+        let read = scanner.written_record(offset).context(Part::Log, "read", &found.path)?;
         offset += read.map_err(|_| lost_record(&found.path, offset))?.bytes;
     }
     Ok(offset)

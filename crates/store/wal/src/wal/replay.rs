@@ -98,16 +98,14 @@ impl Replay {
         let mut scanner = Scanner::new(&*file, head.owner, head.number, bytes);
         while !self.end.is_sealed {
             let offset = self.end.offset;
-            match scanner.record(offset).context(Part::Log, "read", &found.path)? {
+            let record = match scanner.record(offset).context(Part::Log, "read", &found.path)? {
+                Ok(record) => record,
                 Err(invalid) => {
-                    self.judge_tail(&mut scanner, found, invalid)?;
-                    return Ok(());
+                    let Err(damage) = self.judge_tail(&mut scanner, found, invalid) else { break };
+                    corrected(&mut scanner, found, offset).ok_or(damage)?
                 }
-                Ok(record) => {
-                    let payload = scanner.payload(&record);
-                    self.record(&record, payload).map_err(|why| damaged(offset, why))?;
-                }
-            }
+            };
+            self.record(&record, scanner.payload(&record)).map_err(|why| damaged(offset, why))?;
         }
         Ok(())
     }
@@ -221,6 +219,13 @@ impl Replay {
         self.end.torn_bytes = tail_end - start;
         Ok(())
     }
+}
+
+/// The synced record at `offset`, if it is unreadable only because of one flipped bit.
+fn corrected(scanner: &mut Scanner<'_>, found: &SegmentFile, offset: u64) -> Option<Record> {
+    let record = scanner.written_record(offset).ok()?.ok()?;
+    tracing::warn!(target: "beanpole", path = %found.path.display(), offset, "corrected a flipped bit in the log");
+    Some(record)
 }
 
 /// The damage when a synced record cannot be read.

@@ -66,17 +66,50 @@ fn refused(
 }
 
 #[test]
-fn no_flipped_bit_of_a_synced_log_changes_what_is_recovered() {
+fn a_synced_log_with_any_flipped_bit_is_recovered_whole() {
     let (disk, _, whole) = closed(3, 25);
-    let (mut flips, mut refusals) = (0, 0);
     for path in files(&disk) {
         let length = disk.bytes(&path).unwrap().len();
         // About one bit of each byte is enough: the tests of the formats flip all of them.
         for bit in (0..length * 8).step_by(7).filter(|bit| !is_unused(&path, bit / 8)) {
+            let flip = |bytes: &mut Vec<u8>| bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(!refused(&disk, &path, &whole, flip), "{} bit {bit}", path.display());
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_a_long_record_is_corrected_if_the_format_allows_sums() {
+    for allows_sums in [false, true] {
+        let disk = SimDisk::new();
+        let bench = open(&disk);
+        if allows_sums {
+            bench.wal.allow_sums();
+        }
+        (0..2).for_each(|index| bench.append(1, index..index + 1, 6000));
+        drop(bench);
+        // A start copies the last segment, which must keep the sums.
+        drop(open(&disk));
+        let whole = recover_all(&disk.kill()).unwrap();
+        let is_long = |path: &PathBuf| disk.bytes(path).unwrap().get(3000) == Some(&b'x');
+        let long: Vec<_> = files(&disk).into_iter().filter(is_long).collect();
+        assert!(!long.is_empty());
+        for path in long {
+            assert_eq!(refused(&disk, &path, &whole, |bytes| bytes[3000] ^= 1), !allows_sums);
+        }
+    }
+}
+
+#[test]
+fn no_two_flipped_bits_of_a_synced_log_change_what_is_recovered() {
+    let (disk, _, whole) = closed(3, 25);
+    let (mut flips, mut refusals) = (0, 0);
+    for path in files(&disk) {
+        let length = disk.bytes(&path).unwrap().len();
+        for at in (0..length).filter(|at| !is_unused(&path, *at)) {
             flips += 1;
-            refusals += u32::from(refused(&disk, &path, &whole, |bytes| {
-                bytes[bit / 8] ^= 1 << (bit % 8);
-            }));
+            refusals +=
+                u32::from(refused(&disk, &path, &whole, |bytes| bytes[at] ^= 3 << (at % 7)));
         }
     }
     // The other flips were in unused bytes.
@@ -187,7 +220,7 @@ fn damage_is_told_from_a_torn_tail_by_what_survives_behind_it() {
     let path = dir().join("log-1");
     for index in 0..9 {
         let damaged = disk.kill();
-        damaged.edit(&path, |bytes| bytes[record_at(index) + 80] ^= 1);
+        damaged.edit(&path, |bytes| bytes[record_at(index) + 80] ^= 3);
         let refused = recover_all(&damaged);
         let refused = refused.expect_err("it had been synced").to_string();
         let why = format!(
@@ -223,7 +256,7 @@ fn a_damaged_vote_is_never_taken_for_a_torn_one() {
     let bench = open(&disk);
     bench.vote("me in 1");
     let damaged = disk.kill();
-    damaged.edit(&dir().join("log-1"), |bytes| bytes[128 + 75] ^= 1);
+    damaged.edit(&dir().join("log-1"), |bytes| bytes[128 + 75] ^= 3);
     let refused = recover_all(&damaged);
     assert!(
         matches!(refused, Err(StorageError { fault: Fault::Damaged { .. }, .. })),
@@ -252,7 +285,7 @@ fn a_refusal_changes_no_file() {
     });
     let (_, path) = newest.max().unwrap();
     let damaged = disk.kill();
-    damaged.edit(&path, |bytes| bytes[140] ^= 1);
+    damaged.edit(&path, |bytes| bytes[140] ^= 3);
     let before = damaged.changes();
     assert!(matches!(
         recover_all(&damaged),

@@ -35,6 +35,7 @@ fn header(kind: Kind, length: usize) -> Header {
         sequence: 1000,
         synced_upto: 998,
         chain: 5,
+        has_sum: false,
         id: EntryId { term: 7, member: 2, index: 9 },
     }
 }
@@ -74,11 +75,15 @@ fn records_are_those_that_releases_wrote() {
         "seal": Kind::Seal => Kind::Seal,
         "padding": Kind::Padding => Kind::Padding,
     });
-    let records: Vec<_> = kinds.into_iter().map(|(name, kind)| (name, header(kind, 5))).collect();
+    let summed = ("entry with a sum", Header { has_sum: true, ..header(Kind::Entry, 21) });
+    let records = kinds.into_iter().map(|(name, kind)| (name, header(kind, 5)));
+    let records: Vec<_> = records.chain([summed]).collect();
     golden::check(
         "crates/store/wal/src/golden/log_records.txt",
         &records,
-        |header| record(header, b"hello", FIRST_RECORD_AT).0,
+        |header| {
+            record(header, &b"hello, and a bit more"[..header.length as usize], FIRST_RECORD_AT).0
+        },
         |bytes| {
             let found = Frame::new(OWNER, SEGMENT).check(bytes, FIRST_RECORD_AT);
             found.map(|(header, _)| header)

@@ -343,6 +343,8 @@ impl Writer {
             sequence: self.at.sequence,
             synced_upto: self.synced_upto,
             chain: self.at.chain,
+            has_sum: record::record_bytes(length) > crate::flipped_bit::SHORT_BYTES_MAX
+                && self.shared.may_sum.load(Ordering::Relaxed),
             id: content.id,
         };
         let record = &mut self.buffer[start..];
