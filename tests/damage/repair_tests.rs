@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use super::scene::{Scene, Setup, expect_jobs, files, flip_bit, flip_job, put_jobs};
+use super::scene::{Scene, Setup, expect_jobs, files, flip_bit, put_jobs, ruin_record};
 use crate::support::{
     Cluster, ClusterOptions, MEMBER, PATIENCE, cluster_options, now, wait_for_log, wait_until,
 };
@@ -17,7 +17,7 @@ fn a_returning_member_catches_up_although_the_leader_is_damaged() {
         let mut scene = Scene::empty(setup);
         scene.stop(2);
         scene.fill(&[0, 1]);
-        let (file, id) = (scene.flip(0), scene.id(0));
+        let (file, id) = (scene.ruin(0), scene.id(0));
         scene.start(2);
         scene.until_set_aside(0, &file);
         scene.expect_whole();
@@ -30,7 +30,7 @@ fn a_returning_member_catches_up_although_the_leader_is_damaged() {
 fn a_replacement_finishes_although_the_leader_is_damaged() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
-        let (file, id) = (scene.flip(0), scene.id(2));
+        let (file, id) = (scene.ruin(0), scene.id(2));
         scene.stop(2);
         fs::remove_dir_all(scene.hosts[2].data()).unwrap();
         scene.replace(2, id);
@@ -59,7 +59,7 @@ fn a_backup_waits_for_a_restart_that_needs_no_download() {
     let scene = Scene::empty(Setup::Created);
     put_jobs(&mut scene.client(0), scene.jobs);
     // The oldest file is verified first, so the others are still being read when the member restarts.
-    flip_bit(&files(&scene.hosts[0].data().join("runs"), "run-")[0], 100_000);
+    flip_bit(&files(&scene.hosts[0].data().join("runs"), "run-")[0], 20);
     let ended = scene.hosts[0].command(&format!("backup --to backup {MEMBER}")).output().unwrap();
     assert!(ended.status.success(), "{ended:?}");
     assert!(scene.hosts[0].log().contains("restarting"));
@@ -71,8 +71,8 @@ fn a_backup_waits_for_a_restart_that_needs_no_download() {
 fn a_streamed_backup_comes_from_the_one_intact_member() {
     let mut scene = Scene::filled(Setup::Created);
     let operator = scene.hosts[0].log_in(&format!("--admin ops {MEMBER}"));
-    let file = scene.flip(0);
-    scene.flip(1);
+    let file = scene.ruin(0);
+    scene.ruin(1);
     let archive = fs::File::create(operator.path("backup.tar")).unwrap();
     let ended =
         operator.command("backup --to - --profile default").stdout(archive).output().unwrap();
@@ -87,7 +87,7 @@ fn a_streamed_backup_comes_from_the_one_intact_member() {
 fn a_member_repairs_the_job_that_a_worker_reserves() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
-        let file = scene.flip(0);
+        let file = scene.ruin(0);
         assert!(scene.client(0).ask(&format!("reserve-job {}", scene.cold_job())).is_err());
         scene.expect_whole();
         scene.until_set_aside(0, &file);
@@ -119,7 +119,7 @@ fn a_follower_starts_although_files_are_missing() {
 fn the_third_member_repairs_two_that_have_found_the_same_job_damaged() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
-        let damaged = [1, 2].map(|host| (host, scene.flip(host)));
+        let damaged = [1, 2].map(|host| (host, scene.ruin(host)));
         damaged.iter().for_each(|(host, _)| scene.restart_for_scrub(*host));
         damaged.iter().for_each(|(host, file)| scene.until_set_aside(*host, file));
         scene.expect_whole();
@@ -149,8 +149,12 @@ fn a_member_of_a_manual_setup_rebuilds_a_file_from_its_log_and_then_copies_one()
         if is_in_checkpoint {
             crate::support::Machine::new()
                 .output(&format!("backup --to backup -b {}", cluster.data(0).display()));
+            // It has cached the records that it has served.
+            cluster.kill(0);
+            cluster.restart(0);
+            cluster.wait_serving(0);
         }
-        flip_job(&cluster.data(0), 3000);
+        ruin_record(&cluster.data(0), 3000);
         assert!(cluster.client(0).ask("peek 3000").is_err());
         cluster.wait_serving(0);
         expect_jobs(&mut cluster.client(0), 5000);
@@ -203,7 +207,7 @@ fn running_members_replace_their_damaged_logs_before_a_power_failure() {
 fn a_member_repairs_its_log_before_it_restarts_for_a_run_file() {
     let mut scene = Scene::filled(Setup::Created);
     files(&scene.hosts[1].data().join("wal"), "log-").iter().for_each(|it| flip_bit(it, 50));
-    let run = scene.flip(1);
+    let run = scene.flip_with_header(1);
     scene.hosts[1].run(&format!("tube job {} {MEMBER}", scene.cold_job()));
     scene.until_set_aside(1, &run);
     scene.expect_whole();
@@ -215,7 +219,7 @@ fn ten_times_the_backlog_is_repaired_within_the_memory_budget() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs *= 10;
     scene.fill(&[0, 1, 2]);
-    scene.flip(1);
+    scene.ruin(1);
     // A restart resets the peak of a process.
     let peak_kib = |host| -> Option<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", scene.pid(host))).ok()?;

@@ -177,6 +177,18 @@ impl Scene {
         flip_job(&self.hosts[host].data(), self.cold_job())
     }
 
+    /// Damages the record of that job, which only a copy from another member repairs. Returns its file.
+    pub(super) fn ruin(&self, host: usize) -> PathBuf {
+        ruin_record(&self.hosts[host].data(), self.cold_job())
+    }
+
+    /// Like [`Self::flip`], and also damages the header of the file, which only a start reads.
+    pub(super) fn flip_with_header(&self, host: usize) -> PathBuf {
+        let file = self.flip(host);
+        flip_bits(&file, 20, 3);
+        file
+    }
+
     /// Waits until the status at this host has `count` problems with these words.
     #[track_caller]
     pub(super) fn until_problems(&self, host: usize, words: &str, count: usize) {
@@ -226,7 +238,7 @@ fn address(machine: &Machine) -> String {
     format!("127.0.0.1:{}", machine.port + 90)
 }
 
-fn body(id: u64) -> String {
+pub(super) fn body(id: u64) -> String {
     format!("job-{id:08}") + &"x".repeat(BODY_BYTES - 12)
 }
 
@@ -278,19 +290,38 @@ pub(super) fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
 }
 
 pub(super) fn flip_job(data: &Path, id: u64) -> PathBuf {
-    let find = |path: PathBuf| {
-        Some((memchr::memmem::find(&fs::read(&path).ok()?, &body(id).as_bytes()[..20])?, path))
-    };
-    let (offset, path) =
-        files(&data.join("runs"), "run-").into_iter().find_map(find).expect("the job is cold");
-    flip_bit(&path, offset as u64 + 100);
+    let (offset, path) = find_body(data, id);
+    flip_bits(&path, offset + 100, 1);
     path
 }
 
+/// A second call undoes it.
+pub(super) fn ruin_record(data: &Path, id: u64) -> PathBuf {
+    let (offset, path) = find_body(data, id);
+    // The place of a ready job ends with its id and a zero, and the offset of its body follows.
+    let fields = [&id.to_le_bytes()[..], &[0], &offset.to_le_bytes()].concat();
+    let record = memchr::memmem::find(&fs::read(&path).expect("it is ours"), &fields);
+    flip_bit(&path, (record.expect("the record is with its body") + fields.len()) as u64);
+    path
+}
+
+fn find_body(data: &Path, id: u64) -> (u64, PathBuf) {
+    let find = |path: PathBuf| {
+        let offset = memchr::memmem::find(&fs::read(&path).ok()?, &body(id).as_bytes()[..20])?;
+        Some((offset as u64, path))
+    };
+    files(&data.join("runs"), "run-").into_iter().find_map(find).expect("the job is cold")
+}
+
+/// Flips two bits, because one would be corrected.
 pub(super) fn flip_bit(path: &Path, offset: u64) {
+    flip_bits(path, offset, 3);
+}
+
+fn flip_bits(path: &Path, offset: u64, bits: u8) {
     let (file, mut byte) =
         (File::options().read(true).write(true).open(path).expect("it is ours"), [0]);
     file.read_exact_at(&mut byte, offset).expect("it is ours");
-    file.write_all_at(&[byte[0] ^ 1], offset).expect("it is ours");
+    file.write_all_at(&[byte[0] ^ bits], offset).expect("it is ours");
     file.sync_all().expect("it is ours");
 }

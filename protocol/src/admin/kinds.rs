@@ -61,6 +61,8 @@ kinds! {
         DiskFull = "disk-full",
         /// A member has a damaged file.
         Damaged = "damaged",
+        /// A member cannot read the body of a job, or has set a job aside for that.
+        UnreadableJob = "unreadable-job",
         /// A member's disk keeps damaging files.
         DiskFailing = "disk-failing",
         /// A member cannot write a checkpoint or a run file.

@@ -41,7 +41,8 @@ pub(super) async fn two_damaged_members_restart_one_at_a_time() -> Result<()> {
     let damaged = cluster.others(pick(&cluster.members()));
     for member in &damaged {
         let disk = cluster.hosts[*member].machine.disk();
-        flip(&disk, &any_file(&disk, "runs"));
+        // A damaged body would be mended without a restart.
+        disk.edit(&any_file(&disk, "runs"), |bytes| bytes[20] ^= 3);
     }
     join_all(damaged.iter().map(|member| checkpoint(&cluster, *member))).await;
     let restarts = async {
@@ -229,6 +230,7 @@ fn any_file(disk: &SimDisk, name: &str) -> PathBuf {
 fn flip(disk: &SimDisk, path: &Path) {
     disk.edit(path, |bytes| {
         let offset = within(0..bytes.len() as u64) as usize;
-        bytes[offset] ^= 1 << within(0..8);
+        // One bit would be corrected.
+        bytes[offset] ^= 3 << within(0..7);
     });
 }

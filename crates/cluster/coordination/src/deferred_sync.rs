@@ -101,6 +101,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Rescope { .. }
         | Action::CancelledOpen
         | Action::Disconnect
+        | Action::GiveBack { .. }
         | Action::Detach => false,
     }
 }

@@ -4,7 +4,7 @@
 //! needed bodies move to the new run. Records that are taken during the compaction get their
 //! tombstones before the new run replaces the old ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::compaction::{Compacted, Compaction, Outcome, Shared};
@@ -44,7 +44,8 @@ impl RunSet {
             inputs.insert(serial, active.run.uid);
         }
         let from = plan.rewrites.iter().map(|uid| (*uid, self.needed[uid].run.clone()));
-        let source = CompactionSource::new(self.files.clone(), uid, &scans, from.collect());
+        let mut source = CompactionSource::new(self.files.clone(), uid, &scans, from.collect());
+        source.abandoned.clone_from(&self.abandoned);
         let shared = Arc::new(Shared::default());
         let job = CompactionJob {
             phase: Phase::Write(Box::new(RunWriter::new(self.files.clone(), uid, source))),
@@ -246,6 +247,8 @@ struct CompactionSource {
     records: Merger,
     /// The files whose bodies are moved.
     from: BTreeMap<RunUid, Arc<Run>>,
+    /// The files whose unreadable bodies move too.
+    abandoned: BTreeSet<RunUid>,
     /// The offset of the next moved body in the new file.
     offset: u64,
     moved: BTreeMap<RunUid, Live>,
@@ -266,6 +269,7 @@ impl CompactionSource {
             bodies,
             records,
             from,
+            abandoned: BTreeSet::new(),
             offset: HEAD_BYTES as u64,
             moved: BTreeMap::new(),
         }
@@ -283,9 +287,16 @@ impl Source for CompactionSource {
             self.bodies = None;
             return Ok(NextBody::End);
         };
-        match self.from.get(&record.body.file) {
-            Some(run) => run.body(&self.files, &record.body).map(NextBody::Body),
-            None => Ok(NextBody::Later),
+        let at = record.body;
+        let Some(run) = self.from.get(&at.file) else { return Ok(NextBody::Later) };
+        match run.body(&self.files, &at) {
+            // The record keeps its checksum, so the body stays unreadable. A person may still make sense of it.
+            Err(error) if error.is_loss() && self.abandoned.contains(&at.file) => {
+                let length = at.length as usize;
+                let remains = self.files.read(at.file, at.offset, length);
+                Ok(NextBody::Body(remains.unwrap_or_else(|_| vec![0; length]).into()))
+            }
+            body => body.map(NextBody::Body),
         }
     }
 

@@ -18,6 +18,7 @@ mod check;
 mod compaction;
 mod compactor;
 mod cursors;
+mod damaged;
 mod excerpts;
 mod exchange;
 mod files;
@@ -51,6 +52,7 @@ mod tests;
 
 pub use self::active::Found;
 pub use self::check::RunCheck;
+pub use self::damaged::RunBodies;
 pub use self::exchange::{Arriving, Exchange, OnPiece, RunId};
 pub use self::files::{OPEN_FILES_MAX, OnChange, RunOptions};
 pub use self::format::name;

@@ -8,9 +8,11 @@
 //! which slows down every lookup. Jobs that are evicted in priority order overlap only by id.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::RunUid;
 use super::active::ActiveRun;
+use super::reader::RunFile;
 use super::run::Run;
 use super::set::RunSet;
 
@@ -66,7 +68,8 @@ impl RunSet {
             return None;
         }
         let room = self.room.spare_bytes / ROOM_PART;
-        self.plan_any_compaction().filter(|plan| self.compaction_bytes(plan) <= room)
+        let fits = |plan: &CompactionPlan| self.compaction_bytes(plan) <= room;
+        self.plan_abandoned().filter(fits).or_else(|| self.plan_any_compaction().filter(fits))
     }
 
     /// The most disk space that a compaction needs, bytes: for bodies, records, and the sorting of
@@ -78,6 +81,16 @@ impl RunSet {
         });
         let bodies = plan.rewrites.iter().map(|uid| self.needed[uid].live.bytes);
         records.chain(bodies).sum()
+    }
+
+    /// Chooses a run that has records or bodies in an [abandoned](Self::abandon) file.
+    fn plan_abandoned(&self) -> Option<CompactionPlan> {
+        let uid = self.abandoned.iter().filter(|uid| self.needed.contains_key(uid));
+        uid.copied().find_map(|uid| {
+            let uses = |file: Arc<RunFile>| file.uid() == uid || file.references().contains(&uid);
+            let (serial, _) = self.runs.iter().find(|(_, it)| it.run.file().is_some_and(uses))?;
+            Some(CompactionPlan { inputs: vec![*serial], rewrites: [uid].into() })
+        })
     }
 
     fn plan_any_compaction(&self) -> Option<CompactionPlan> {

@@ -70,6 +70,13 @@ pub struct Stored {
     pub(crate) body: BodyPointer,
 }
 
+impl BodyPointer {
+    /// Whether `body` has its length and its checksum.
+    pub fn describes(&self, body: &[u8]) -> bool {
+        body.len() == self.length as usize && crc32fast::hash(body) == self.crc
+    }
+}
+
 impl Group {
     /// The lowest possible place in this group.
     pub fn start(self) -> Place {

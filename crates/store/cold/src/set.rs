@@ -57,6 +57,8 @@ pub struct RunSet {
     /// Files that the set does not need, but that may still be on the disk. With the run if this
     /// process has made it, because it may still be written.
     pub(super) dropped: BTreeMap<RunUid, Option<Arc<Run>>>,
+    /// Damaged files that compactions empty.
+    pub(super) abandoned: BTreeSet<RunUid>,
     pub(super) cursors: Cursors,
     pub(super) hints: Mutex<Hints>,
     /// Files that frozen sets and transfers hold.
@@ -96,6 +98,7 @@ impl RunSet {
             spans: Spans::default(),
             needed: BTreeMap::new(),
             dropped: BTreeMap::new(),
+            abandoned: BTreeSet::new(),
             cursors: Cursors::new(options.cursor_bytes_max),
             hints: Mutex::default(),
             held: Mutex::default(),
@@ -229,6 +232,15 @@ impl RunSet {
         let now = now.unwrap_or_else(|| panic!("{:?} is taken twice", found.place));
         self.take_found(&now);
         Ok(now.body)
+    }
+
+    /// Counts a body once more, for a second record. Each of the two is let go by itself.
+    ///
+    /// # Panics
+    /// When the set does not have the file.
+    pub fn share(&mut self, at: &BodyPointer) {
+        let part = self.needed.get_mut(&at.file);
+        part.unwrap_or_else(|| panic!("{at:?} is shared and was not there")).live.add(at.length);
     }
 
     /// Removes the body of a taken record. It must not be read or sealed afterwards.

@@ -177,19 +177,7 @@ impl ColdRuns {
         }
     }
 
-    fn read_body(&self, job: Option<JobId>, at: ColdBody) -> Bytes {
-        let read = self.read(|runs| runs.set.body(&pointer(at)));
-        if let (Err(error), Some(job), Some(damage)) = (&read, job, self.damage()) {
-            damage.name_job(job.0, error);
-        }
-        let body = self.or_end(read);
-        match planted::is(Bug::ColdBodyCut) {
-            true => body.slice(..body.len().saturating_sub(1)),
-            false => body,
-        }
-    }
-
-    /// Ends the process if a cold job cannot be read. An entry cannot be applied without its job, and
+    /// Ends the process if the record of a cold job cannot be read. An entry cannot be applied without it, and
     /// a member that skipped it would differ from the others.
     fn or_end<T>(&self, result: Result<T, StorageError>) -> T {
         result.unwrap_or_else(|error| {
@@ -291,12 +279,26 @@ impl ColdJobs for ColdRuns {
         self.with(|set| set.seal_bodies(bodies)).into_iter().map(cold_body).collect()
     }
 
-    fn body(&self, at: ColdBody) -> Bytes {
-        self.read_body(None, at)
+    fn body(&self, at: ColdBody) -> Option<Bytes> {
+        // The repair finds out why.
+        let body = self.read(|runs| runs.set.body(&pointer(at))).ok()?;
+        Some(match planted::is(Bug::ColdBodyCut) {
+            true => body.slice(..body.len().saturating_sub(1)),
+            false => body,
+        })
     }
 
-    fn body_of(&self, job: JobId, at: ColdBody) -> Bytes {
-        self.read_body(Some(job), at)
+    fn miss(&self, job: JobId) {
+        if let Some(damage) = self.damage() {
+            damage.unreadable.add(job);
+        }
+        if self.awaits_body() {
+            self.runs.lock().budget.spend();
+        }
+    }
+
+    fn awaits_body(&self) -> bool {
+        self.damage().is_some_and(|it| it.unreadable.is_awaited())
     }
 
     fn inspect_body(&self, at: ColdBody, range: Range<usize>) -> Option<Bytes> {
@@ -305,13 +307,11 @@ impl ColdJobs for ColdRuns {
             true => runs.set.body(&pointer(at)),
             false => runs.set.body_range(&pointer(at), range),
         });
-        match read {
-            Err(error) if error.is_loss() => {
-                self.suspect(&error);
-                None
-            }
-            read => Some(self.or_end(read)),
-        }
+        read.inspect_err(|error| self.suspect(error)).ok()
+    }
+
+    fn share(&mut self, at: ColdBody) {
+        self.runs.lock().set.share(&pointer(at));
     }
 
     fn let_go(&mut self, at: ColdBody) {

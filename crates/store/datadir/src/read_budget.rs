@@ -25,6 +25,11 @@ impl ReadBudget {
         self.is_spent |= self.reading.used() >= READING_MAX;
     }
 
+    /// Makes readers pause, whatever time they have used.
+    pub(crate) fn spend(&mut self) {
+        self.is_spent = true;
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.is_spent
     }

@@ -191,14 +191,25 @@ impl SharedState {
     }
 
     /// Completes when the caller may read cold jobs: at once, unless the queue's read budget is spent. Then readers take
-    /// turns, with a pause before each, so that their number does not matter to other tasks. Cancel-safe.
+    /// turns, with a pause before each, so that their number does not matter to other tasks. They also wait
+    /// while [a body is awaited](Queue::awaits_body). Cancel-safe.
     pub async fn read_turn(&self) {
         if !self.lock().queue.is_read_budget_spent() {
             return;
         }
         let _turn = self.readers.lock().await;
         tokio::time::sleep(READ_PAUSE).await;
+        while self.lock().queue.awaits_body() {
+            tokio::time::sleep(READ_PAUSE).await;
+        }
         self.lock().queue.renew_read_budget();
+    }
+
+    /// Like [`Self::read_turn`], for the repair of a body, which must not wait for itself.
+    pub async fn repair_turn(&self) {
+        if self.lock().queue.is_read_budget_spent() {
+            tokio::time::sleep(READ_PAUSE).await;
+        }
     }
 
     /// To be called after an entry that took several steps, so that a checkpoint can begin before the next one does.

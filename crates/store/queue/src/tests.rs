@@ -62,6 +62,7 @@ mod tables;
 mod timers;
 mod transfers;
 mod tubes;
+mod unreadable;
 mod unreceived;
 mod walk;
 

@@ -11,7 +11,7 @@ use nix::unistd::geteuid;
 use beanpole_system::disk::{Disk, RealDisk, set_mode};
 
 /// Our entries, without `.new` and without a number. Setup commands make their own ones private.
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 23] = [
     "admin.sock",
     "advice",
     "catalog",
@@ -32,6 +32,7 @@ const NAMES: [&str; 22] = [
     "runs",
     "scrub",
     "skipped",
+    "unreadable",
     "upgrade",
     "wal",
 ];

@@ -7,18 +7,23 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use beanpole_datadir::repair::Standing;
 use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, DirectoryFault, REPAIRS_MAX};
 use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const LAST_RESORT: &str = "give up an unreadable job that keeps blocking the workers: stop them and their agents, and repeat \
-                           `beanpole tube clear --id ID` until it has deleted the job, which stays reserved for up to a minute. The \
-                           problem ends once the other jobs of that file are finished. If the servers keep exiting or restarting, salvage the jobs with `beanpole \
-                           recover --from DIR --to NEW`, or restore a backup. See docs/DAMAGE.md";
+const LAST_RESORT: &str = "let the workers go on, because the problem ends once the jobs of that file are finished. If the \
+                           servers keep exiting or restarting, salvage the jobs with `beanpole recover --from DIR --to \
+                           NEW`, or restore a backup. See docs/DAMAGE.md";
+
+/// The most jobs that a problem names.
+const NAMED_JOBS_MAX: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct RepairState {
     pub(super) obstacle: Mutex<Option<Obstacle>>,
+    /// Repairing the damaged files in place does not suffice.
+    pub(super) is_beyond_mending: AtomicBool,
     /// This member is about to restart, so no other may.
     pub(super) claims_restart: AtomicBool,
     /// Notified when the server should stop cleanly, and then restart.
@@ -73,8 +78,8 @@ impl Obstacle {
             }
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
-                "delete no data directory if all are damaged, because each member may have jobs that the others lack. While \
-                 they run, let the workers go on. But {LAST_RESORT}"
+                "delete no data directory if all are damaged, because each member may have jobs that the others lack. \
+                 Instead, {LAST_RESORT}"
             ),
             Self::NoAnswer(_) => format!(
                 "start the other members, or check their logs. The repair then continues. If all of them were replaced \
@@ -125,7 +130,62 @@ pub(super) fn problems(
         ProblemKind::DiskFailing.found(text, &fix_for(&Obstacle::FailingDisk))
     });
     let of_directory = damage.directory_fault().map(|fault| directory_problem(member, &fault));
-    of_directory.into_iter().chain(of_files).chain(of_disk).collect()
+    let of_jobs = job_problems(member, damage, obstacle == Some(&Obstacle::Replay));
+    of_directory.into_iter().chain(of_files).chain(of_jobs).chain(of_disk).collect()
+}
+
+/// `is_in_log` says that a restart would rebuild a damaged file.
+fn job_problems(member: u64, damage: &Damage, is_in_log: bool) -> Vec<Problem> {
+    let for_lost = match is_in_log {
+        true => "restart this server first, because its log may still have the body",
+        false => {
+            "put the job again from its source, and delete the buried one with `beanpole tube clear --id ID`. See \
+             docs/DAMAGE.md"
+        }
+    };
+    let kinds = [
+        (
+            Standing::Wanted,
+            "is unreadable, and waits for another member's copy",
+            "start the other members, and read this one's log. The other jobs go on meanwhile",
+        ),
+        (
+            Standing::Lost,
+            "is unreadable, and is set aside because no other member has it",
+            for_lost,
+        ),
+        (
+            Standing::Found,
+            "was set aside, and is readable again",
+            "run it with `beanpole tube kick --id ID`, or delete it",
+        ),
+    ];
+    let jobs = damage.unreadable.all();
+    let problem = |(standing, state, fix): (Standing, &str, &str)| {
+        let mut ids = jobs.iter().filter(|(_, it)| **it == standing).map(|(id, _)| id.0);
+        let mut text = format!("on member {member}, job {} {state}", ids.next()?);
+        let others: Vec<String> =
+            ids.by_ref().take(NAMED_JOBS_MAX - 1).map(|it| it.to_string()).collect();
+        if !others.is_empty() {
+            text += &format!(". The same goes for {}", others.join(", "));
+        }
+        if let more @ 1.. = ids.count() {
+            text += &format!(" and {more} more");
+        }
+        Some(ProblemKind::UnreadableJob.found(text, fix))
+    };
+    kinds.into_iter().filter_map(problem).collect()
+}
+
+/// The problem of a member that has removed its files to make way for another member's.
+pub(super) fn outdated(member: u64, setup: Setup, obstacle: Option<&Obstacle>) -> Problem {
+    let (state, fix) = match obstacle {
+        None => ("is downloading the queue".to_owned(), "wait".to_owned()),
+        Some(obstacle) => (obstacle.to_string(), obstacle.fix(member, setup, true)),
+    };
+    let text =
+        format!("member {member} has removed its outdated files for lack of space, and {state}");
+    ProblemKind::DiskFull.found(text, &fix)
 }
 
 fn directory_problem(member: u64, fault: &DirectoryFault) -> Problem {

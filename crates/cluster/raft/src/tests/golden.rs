@@ -162,6 +162,7 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("attach", does(Action::Attach { token, lease_millis: 60_000, answered: 16, opens: true })),
         ("detach", does(Action::Detach)),
         ("disconnect", does(Action::Disconnect)),
+        ("give back", does(Action::GiveBack { job, is_repeated: true })),
         ("leave", does(Action::Leave)),
         ("early use", does(Action::Early(EarlyAction::Use { tube: tube() }))),
         ("early watch", does(Action::Early(EarlyAction::Watch { tube: tube() }))),

@@ -134,6 +134,13 @@ impl MoveError {
 /// What the operator can do about a refusal.
 fn advice(command: CommandName, reply: &str) -> &'static str {
     match (command, reply.split(' ').next().unwrap_or_default()) {
+        (
+            CommandName::Peek
+            | CommandName::PeekReady
+            | CommandName::PeekDelayed
+            | CommandName::PeekBuried,
+            "INTERNAL_ERROR",
+        ) => "Resolve the unreadable job that the status of the source names",
         (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
         (_, "KEY_IN_USE") => {
             "An earlier attempt may have put this job into another tube. Delete that copy, wait ten minutes"

@@ -54,14 +54,24 @@ impl Server {
     pub(super) fn ask_all(&mut self, commands: &[Command]) -> Result<Vec<Reply>, MoveError> {
         let replies =
             self.watchdog.wait_for(&self.ports.name, || self.connection.ask_all(commands));
-        replies.map_err(|source| {
+        let replies = replies.map_err(|source| {
             let address = self.ports.name.clone();
             // A new connection would get the same reply.
             match source.downcast::<DamagedJob>() {
                 Ok(DamagedJob(id)) => MoveError::DamagedJob { address, id },
                 Err(source) => MoveError::Server { address, source },
             }
-        })
+        })?;
+        // A job with an unreadable body must not look like the end of its tube.
+        let has_failed = |(command, reply): &(&Command, &Reply)| {
+            use Command::{Peek, PeekBuried, PeekDelayed, PeekReady};
+            matches!(command, Peek(_) | PeekReady | PeekDelayed | PeekBuried)
+                && **reply == Reply::InternalError
+        };
+        match commands.iter().zip(&replies).find(has_failed) {
+            Some((command, reply)) => Err(self.refused(command, reply)),
+            None => Ok(replies),
+        }
     }
 
     /// Has later puts and peeks be about a tube.

@@ -22,7 +22,7 @@ const ARRIVING: &str = "replacement-arriving";
 pub(crate) const PREVIOUS: &str = "previous";
 
 /// What is exchanged. A server refuses a directory that has only one of the first and the last.
-pub(super) const ENTRIES: [&str; 19] = [
+pub(super) const ENTRIES: [&str; 20] = [
     "wal",
     "checkpoints",
     "runs",
@@ -36,6 +36,7 @@ pub(super) const ENTRIES: [&str; 19] = [
     "upgrade",
     "integrity",
     "scrub",
+    "unreadable",
     "repair",
     "damaged",
     "reserve",

@@ -83,7 +83,8 @@ impl Restoration {
         let _lock = self.target.lock();
         let Self { source, target } = self;
         let Source { note, reader, .. } = &source;
-        let backup = reader.check()?;
+        let mut backup = reader.check()?;
+        reader.leave_out_lost(&mut backup)?;
         // Delays go on by the wall clock, as while a server is stopped.
         let anchor = Anchor {
             boot_id: 0,
@@ -99,7 +100,8 @@ impl Restoration {
         let later = replaced.map(|dir| LaterAccess::read(dir, &origin)).unwrap_or_default();
         let access =
             write_queue(target, &anchor, reader.records(&backup)?, backup.jobs(), (kept, &later))?;
-        Ok(Restored { jobs: backup.jobs(), complete_to_ms: note.complete_to_ms, access })
+        let left_out = backup.left_out().iter().map(|id| id.0).collect();
+        Ok(Restored { jobs: backup.jobs(), left_out, complete_to_ms: note.complete_to_ms, access })
     }
 }
 

@@ -21,6 +21,8 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct Restored {
     pub(super) jobs: u64,
+    /// The jobs of a backup whose bodies were lost before it was made.
+    pub(super) left_out: Vec<u64>,
     /// Everything that clients were told before this moment is in it, milliseconds since 1970.
     pub(super) complete_to_ms: u64,
     pub(super) access: Access,
@@ -43,6 +45,13 @@ impl Restored {
         let at = utc(self.complete_to_ms);
         let mut outcome = self.described(dir, &format!(", as of {at} UTC."), keeps_hosts);
         outcome.json["complete_to_ms"] = self.complete_to_ms.into();
+        if !self.left_out.is_empty() {
+            let ids = Vec::from_iter(self.left_out.iter().map(u64::to_string)).join(", ");
+            outcome.text += &format!(
+                "\nThese jobs were unreadable when the backup was made, and are left out: {ids}"
+            );
+            outcome.json["unreadable"] = json!(self.left_out);
+        }
         outcome
     }
 

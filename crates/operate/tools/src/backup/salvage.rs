@@ -150,5 +150,5 @@ fn write(
         salvaged.jobs(),
         (Kept::Clients, &later),
     )?;
-    Ok(Restored { jobs: salvaged.jobs(), complete_to_ms: 0, access })
+    Ok(Restored { jobs: salvaged.jobs(), left_out: Vec::new(), complete_to_ms: 0, access })
 }

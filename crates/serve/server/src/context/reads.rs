@@ -131,8 +131,13 @@ pub(crate) fn list_bytes(command: &Command, queue: &Queue, session: SessionId) -
     }
 }
 
-fn found(job: Option<(JobId, Bytes)>) -> Reply {
-    job.map_or(Reply::NotFound, |(id, body)| Reply::Found { id: id.0, body })
+/// `NOT_FOUND` for a job with an unreadable body would say that it is finished.
+fn found(job: Option<(JobId, Option<Bytes>)>) -> Reply {
+    match job {
+        Some((id, Some(body))) => Reply::Found { id: id.0, body },
+        Some((_, None)) => Reply::InternalError,
+        None => Reply::NotFound,
+    }
 }
 
 /// The beginning of each YAML text.

@@ -14,6 +14,7 @@ use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::error::StorageError;
 
 mod cost;
+mod damaged;
 mod file;
 mod full_disk;
 mod golden;

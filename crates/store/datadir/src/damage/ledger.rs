@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::files::{DataFile, DataFiles};
 use super::suspects::Suspects;
+use super::unreadable::UnreadableJobs;
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::replace_file;
@@ -58,6 +59,8 @@ pub enum DirectoryFault {
 pub struct Damage {
     pub(crate) files: DataFiles,
     pub(crate) suspects: Suspects,
+    /// The jobs whose bodies are damaged.
+    pub unreadable: UnreadableJobs,
     clock: Arc<dyn Clock>,
     restart: Option<Arc<dyn Restart>>,
     record: Mutex<Record>,
@@ -80,8 +83,8 @@ struct Record {
     incidents: Vec<u64>,
     /// The other members. The membership is in the checkpoints, which may be what is lost.
     peers: Option<Vec<(u64, String)>>,
-    /// The file of the last unreadable job that a client has needed.
-    last_needed: Option<DataFile>,
+    /// Only 0.6.0 uses it.
+    old_last_needed: Option<DataFile>,
 }
 
 impl Damage {
@@ -93,6 +96,7 @@ impl Damage {
         let record: Record = files.read_small(FILE).unwrap_or_default();
         let (saved, record) = (Mutex::new(record.clone()), Mutex::new(record));
         Arc::new(Self {
+            unreadable: UnreadableJobs::read(files.clone()),
             files,
             suspects: Suspects::default(),
             clock,
@@ -109,11 +113,9 @@ impl Damage {
         self.record.lock().damaged.clone()
     }
 
-    /// The error of the damaged file that matters most to an operator: that of a job which blocks the workers.
+    /// The error of the first damaged file.
     pub fn main_error(&self) -> Option<String> {
-        let record = self.record.lock();
-        let of_job = record.last_needed.and_then(|file| record.damaged.get(&file));
-        of_job.or(record.damaged.values().next()).cloned()
+        self.record.lock().damaged.values().next().cloned()
     }
 
     /// What was wrong with the data directory itself, a few seconds ago.
@@ -198,6 +200,13 @@ impl Damage {
         is_intact
     }
 
+    /// Reads a damaged file again, and returns whether its damage has ended.
+    pub async fn recheck(&self, file: DataFile) -> bool {
+        self.suspects.add(file);
+        self.suspects.check(&[file], || false).await;
+        !self.affects(&[file])
+    }
+
     /// Whether one of `files` is known to be damaged.
     pub fn affects(&self, files: &[DataFile]) -> bool {
         let record = self.record.lock();
@@ -228,18 +237,6 @@ impl Damage {
         self.found.notify_waiters();
     }
 
-    /// Records which job `error` has made unreadable, so that an operator can delete it if no member has it. Blocks.
-    pub(crate) fn name_job(&self, job: u64, error: &StorageError) {
-        let Some(file) = DataFile::lost_by(error) else { return };
-        self.add(file, error);
-        let text = format!("job {job} is unreadable: {}", Chain(error));
-        tracing::error!(target: "beanpole", "{text}");
-        self.change(|record| {
-            record.damaged.insert(file, text);
-            record.last_needed = Some(file);
-        });
-    }
-
     /// Counts damage to a file that is not in use, such as a copy. Blocks.
     pub(crate) fn count_incident(&self) {
         self.change(|record| record.count_incident(self.now()));
@@ -265,7 +262,7 @@ impl Damage {
         self.change(|record| record.fatal = None);
     }
 
-    /// Records why a job cannot be read, and restarts the process if its next start can ask for a copy. Otherwise it
+    /// Records why the record of a job cannot be read, and restarts the process if its next start can ask for a copy. Otherwise it
     /// returns, and the caller has to end the process. Blocks.
     pub(crate) fn restart_after(&self, error: &StorageError) {
         let Some(file) = DataFile::lost_by(error) else { return };

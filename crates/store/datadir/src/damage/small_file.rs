@@ -1,4 +1,4 @@
-//! The format of the small files `integrity` and `scrub`: a CRC, then the owner and the contents in postcard.
+//! The format of the small files `integrity`, `scrub` and `unreadable`: a CRC, then the owner and the contents in postcard.
 //!
 //! No job depends on them, so one that is missing, damaged or left by another member counts as empty.
 

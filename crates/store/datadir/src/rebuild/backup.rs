@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_cold::{RunOptions, RunSet, RunState};
-use beanpole_queue::{Backup, Record};
+use beanpole_queue::{Backup, Body, Record};
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::{self, CheckpointReader};
@@ -16,7 +16,7 @@ use beanpole_wal::error::{Context, Part};
 
 use super::successor;
 use crate::checkpoint::restore::{Records, read_runs, verify_queue};
-use crate::cold::ColdRuns;
+use crate::cold::{ColdRuns, pointer};
 use crate::error::OpenError;
 
 /// The cache for pages of run files, bytes. Each page is read once or twice, in order.
@@ -111,6 +111,25 @@ impl BackupReader {
         let mut backup = Backup::default();
         self.runs.with(|set| verify_queue(records, set, |record| backup.look(record)))?;
         Ok(backup)
+    }
+
+    /// Leaves out the jobs whose bodies were lost before the backup was made. `backup` is what [`check`](Self::check)
+    /// has returned, so the files are as the server wrote them.
+    ///
+    /// # Errors
+    ///
+    /// As [`check`](Self::check).
+    pub fn leave_out_lost(&self, backup: &mut Backup) -> Result<(), OpenError> {
+        let (_, records) = self.files.read()?;
+        for record in records.chain(successor::cold_records(&self.runs)) {
+            let Record::Job(id, job) = record? else { continue };
+            let Body::Cold(at) = *job.body() else { continue };
+            match self.runs.with(|set| set.body(&pointer(at))) {
+                Err(error) if error.is_damage() => backup.leave_out(id, &job),
+                read => drop(read?),
+            }
+        }
+        Ok(())
     }
 
     /// The records of a new queue with these jobs. `backup` is what [`check`](Self::check) has returned. Nothing

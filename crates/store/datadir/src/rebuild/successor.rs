@@ -22,7 +22,10 @@ pub(crate) fn records<'a>(
 ) -> Result<impl Iterator<Item = Result<Record, OpenError>> + 'a, OpenError> {
     let head = backup.head().map_err(|source| OpenError::Restore { index: 0, source })?;
     let hot = records.filter_map(|record| record.map(Record::for_new_queue).transpose());
-    let jobs = hot.chain(cold_records(runs)).map(|record| with_body(runs, record?));
+    let left_out = backup.left_out().clone();
+    let is_kept =
+        move |it: &Result<_, _>| !matches!(it, Ok(Record::Job(id, _)) if left_out.contains(id));
+    let jobs = hot.chain(cold_records(runs)).filter(is_kept).map(|record| with_body(runs, record?));
     Ok(head.into_iter().map(Ok).chain(jobs))
 }
 

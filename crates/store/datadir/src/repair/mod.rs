@@ -6,11 +6,14 @@
 //! `download` fills the folder `repair` (`copy`), while the member runs (`running`) or before it starts. `unopened`
 //! installs the copy, always before openraft runs.
 
+mod bodies;
 mod copy;
 mod download;
 mod running;
 mod unopened;
 
+pub use crate::damage::{Standing, UnreadableJobs};
+pub use bodies::BodyPlace;
 pub use download::{CopyError, Donor, Download, Offer};
 pub use unopened::Unopened;
 

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::{Reply, TubeName};
+use bytes::Bytes;
 
 use super::commands::NewJob;
 use super::leased::Attach;
 use super::tube_rules::{EndedBy, MissedRun};
-use crate::ids::{Incarnation, MemberId, OpNumber, SessionId};
+use crate::ids::{Incarnation, JobId, MemberId, OpNumber, SessionId};
 use crate::level::Level;
 use crate::log::{Action, JobCommand, Op, Part, Turn};
 use crate::state::outcome::{OperatorOutcome, Outcome};
@@ -129,7 +130,10 @@ impl Queue {
                 connection: op.connection,
             };
             // These are not client commands, so they have no position among the connection's reads.
-            if !matches!(op.action, Action::Identify(_) | Action::Rescope { .. }) {
+            if !matches!(
+                op.action,
+                Action::Identify(_) | Action::Rescope { .. } | Action::GiveBack { .. }
+            ) {
                 observer.before_op(self, id);
             }
             // The observer may have left reads unanswered, which the op must not overtake.
@@ -174,11 +178,37 @@ impl Queue {
             let Some(connection) = self.address(session) else { continue };
             let outcome = match outcome {
                 Outcome::Reserved { job, body } if observer.wants_bodies(connection) => {
-                    Outcome::Reserved { job, body: Body::Here(self.body_of(job, &body)) }
+                    self.reserved_with(job, self.body_of(job, &body))
+                }
+                other => other,
+            };
+            let waits = matches!(outcome, Outcome::Unreadable { .. }) && self.awaits_body();
+            match waits || !work.held.is_empty() {
+                true => work.held.push((connection, outcome)),
+                false => observer.outcome(connection, outcome),
+            }
+        }
+    }
+
+    /// Passes on the outcomes that have waited for a body, whether it has come or not.
+    pub(super) fn emit_held(&self, work: &mut Work, observer: &mut impl Observer) {
+        for (connection, outcome) in work.held.drain(..) {
+            let outcome = match outcome {
+                Outcome::Unreadable { job, .. } => {
+                    self.reserved_with(job, self.peek(job).and_then(|(_, body)| body))
                 }
                 other => other,
             };
             observer.outcome(connection, outcome);
+        }
+    }
+
+    fn reserved_with(&self, job: JobId, body: Option<Bytes>) -> Outcome {
+        match body {
+            Some(body) => Outcome::Reserved { job, body: Body::Here(body) },
+            None => {
+                Outcome::Unreadable { job, can_give_back: self.level >= Level::UNREADABLE_JOBS }
+            }
         }
     }
 
@@ -231,6 +261,9 @@ impl Queue {
             Action::Identify(ref peer) => return self.identify(id, peer),
             Action::Rescope { .. } if planted::is(Bug::RescopeIgnored) => return,
             Action::Rescope { ref token, ref scope } => return self.rescope(token, scope),
+            Action::GiveBack { job, is_repeated } => {
+                return self.give_back(id, job, is_repeated, work);
+            }
             Action::Detach => return self.detach(connection),
             Action::Disconnect => return self.disconnect(connection),
             Action::Early(ref early) => return self.apply_early(connection, op, early, work),
@@ -341,6 +374,7 @@ impl Queue {
             | Action::CancelledOpen
             | Action::Rescope { .. }
             | Action::Disconnect
+            | Action::GiveBack { .. }
             | Action::Detach => unreachable!("`apply_op` handles these"),
         })
     }

@@ -2,7 +2,8 @@
 //!
 //! A step ends when the cold store's [read budget](crate::ColdJobs::is_budget_spent) is spent, or the observer is out
 //! of time. Both differ between members, so no outcome may depend on them. Steps end only before the entry has changed
-//! anything, or before an op or a part, when all earlier outcomes have been delivered.
+//! anything, or before an op or a part, when all earlier outcomes have been delivered. Only those that
+//! [await a body](crate::ColdJobs::awaits_body) are left for the beginning of the next step.
 
 use beanpole_planted::{self as planted, Bug};
 
@@ -81,7 +82,11 @@ impl Queue {
         observer: &mut impl Observer,
     ) -> Option<u32> {
         let Applying { quota, work, stage } = applying;
+        self.emit_held(work, observer);
         loop {
+            if !work.held.is_empty() {
+                return None;
+            }
             match stage {
                 Stage::New => *stage = Stage::Expecting(self.expected_jobs(batch), 0),
                 Stage::Expecting(jobs, next) if *next < jobs.len() => {

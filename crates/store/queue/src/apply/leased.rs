@@ -386,6 +386,16 @@ impl Queue {
         });
     }
 
+    /// Lets the last op of a leased session be applied again under its number.
+    pub(super) fn forget_last_outcome(&mut self, id: SessionId) {
+        self.change_lease(id, |lease, _| {
+            let last = lease.last;
+            if lease.kept.pop_back_if(|(number, _)| *number == last).is_some() {
+                lease.last -= 1;
+            }
+        });
+    }
+
     /// Changes a lease, and updates the count of stored outcomes.
     fn change_lease<R>(&mut self, id: SessionId, change: impl FnOnce(&mut Lease, Turn) -> R) -> R {
         let session = self.sessions.change(&id).expect("a leased session is a session");

@@ -103,10 +103,7 @@ impl Queue {
         let Some(JobState::Reserved { by, .. }) = self.jobs.get(&id).map(|job| job.state) else {
             return false;
         };
-        // The reservations of a waiting session must not change, so its wait ends as it does before a TTR.
-        if self.end_wait(by) && self.is_answered(by) {
-            work.outcomes.push((by, Reply::DeadlineSoon.into()));
-        }
+        self.interrupt_wait(by, work);
         self.note_lapse(id);
         self.make_ready(id, work);
         true
@@ -205,8 +202,12 @@ impl Queue {
             JobState::Buried { .. } => JobState::Buried { sequence: self.next_burial() },
             other => other,
         };
-        let body = Body::Here(self.body(&job.body));
         let (id, created, tallies) = (self.new_job(tube), self.clock, Tallies::default());
+        // Every member must make the copy. Where the original is unreadable, so is the copy, until that is mended.
+        let body = self.body_of(id, &job.body).map_or(job.body.clone(), Body::Here);
+        if let Body::Cold(at) = body {
+            self.cold.share(at);
+        }
         self.insert_job(id, Job { tube, created, state, tallies, body, failure: None, ..job });
         if matches!(state, JobState::Ready { .. }) {
             self.make_ready(id, work);

@@ -5,8 +5,10 @@
 //! *withdrawn*: the job is ready again, as if it had not been reserved. That matters even without tube rules,
 //! because frameworks take `reserves` for the number of attempts.
 
+use std::time::Duration;
+
 use beanpole_planted::{self as planted, Bug};
-use beanpole_protocol::MOVER_TUBE;
+use beanpole_protocol::{MOVER_TUBE, Reply};
 
 use super::tube_rules::counts_disconnects;
 use crate::ids::{JobId, SessionId, TubeId};
@@ -15,6 +17,9 @@ use crate::ops::unreceived::{UNRECEIVED_MAX, Unreceived};
 use crate::state::outcome::KeptOutcome;
 use crate::state::work::Work;
 use crate::state::{JobState, Queue, Session};
+
+/// How long a job with an unreadable body keeps out of the way of others, while its member asks for the body.
+const UNREADABLE_DELAY_SECONDS: u32 = 5;
 
 impl Queue {
     /// Reservations are numbered. All that later entries make have at least this number.
@@ -40,6 +45,36 @@ impl Queue {
                 self.forget_attempt(job);
             }
             self.make_ready(job, work);
+        }
+    }
+
+    /// Applies [`Action::GiveBack`](crate::Action::GiveBack).
+    pub(super) fn give_back(
+        &mut self,
+        id: SessionId,
+        job: JobId,
+        is_repeated: bool,
+        work: &mut Work,
+    ) {
+        if self.sessions.get(&id).is_none_or(|it| it.persisted.closing) {
+            return;
+        }
+        if is_repeated && id.is_leased() {
+            self.forget_last_outcome(id);
+        }
+        if self.holds(id, job) {
+            self.interrupt_wait(id, work);
+            if !self.is_mover(id) {
+                self.forget_attempt(job);
+            }
+            self.delay(job, UNREADABLE_DELAY_SECONDS, Duration::ZERO, work);
+        }
+    }
+
+    /// The reservations of a waiting session must not change, so its wait ends first, as it does before a TTR.
+    pub(super) fn interrupt_wait(&mut self, id: SessionId, work: &mut Work) {
+        if self.end_wait(id) && self.is_answered(id) {
+            work.outcomes.push((id, Reply::DeadlineSoon.into()));
         }
     }
 

@@ -132,8 +132,8 @@ impl Queue {
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
         let mut jobs: BTreeMap<JobId, Job> = self.cold.all().into_iter().collect();
         jobs.extend(self.jobs.iter().map(|(id, job)| (*id, job.clone())));
-        for job in jobs.values_mut() {
-            job.body = Body::Here(self.body(&job.body));
+        for (id, job) in &mut jobs {
+            job.body = self.body_of(*id, &job.body).map_or(job.body.clone(), Body::Here);
         }
         let mut header = self.header();
         header.lengths.jobs = jobs.len() as u64;

@@ -84,7 +84,7 @@ impl ColdJobs for Discard {
         vec![ColdBody { file: 0, offset: 0, length: 0, crc: 0 }; bodies.len()]
     }
 
-    fn body(&self, _: ColdBody) -> Bytes {
+    fn body(&self, _: ColdBody) -> Option<Bytes> {
         unreachable!("loading reads no bodies")
     }
 

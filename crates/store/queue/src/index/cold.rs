@@ -202,20 +202,16 @@ impl Queue {
         self.job_counts.hot_bytes
     }
 
-    /// Reads a body from memory or the cold store.
-    pub fn body(&self, body: &Body) -> Bytes {
-        match body {
-            Body::Here(bytes) => bytes.clone(),
+    /// Reads the body of a job from memory or the cold store. If it is unreadable, the store is told.
+    pub(crate) fn body_of(&self, job: JobId, body: &Body) -> Option<Bytes> {
+        let read = match body {
+            Body::Here(bytes) => Some(bytes.clone()),
             Body::Cold(at) => self.cold.body(*at),
+        };
+        if read.is_none() {
+            self.cold.miss(job);
         }
-    }
-
-    /// Like [`Self::body`], for a job that a client needs.
-    pub(crate) fn body_of(&self, job: JobId, body: &Body) -> Bytes {
-        match body {
-            Body::Here(bytes) => bytes.clone(),
-            Body::Cold(at) => self.cold.body_of(job, *at),
-        }
+        read
     }
 
     /// Reads the part of `range` that is within a body, for an operator. See [`ColdJobs::inspect_body`].
@@ -230,6 +226,11 @@ impl Queue {
     /// See [`ColdJobs::is_budget_spent`]. Whoever reads any number of jobs must check it after each.
     pub fn is_read_budget_spent(&self) -> bool {
         self.cold.is_budget_spent()
+    }
+
+    /// See [`ColdJobs::awaits_body`].
+    pub fn awaits_body(&self) -> bool {
+        self.cold.awaits_body()
     }
 
     /// True if a job is hot, or the read budget allows a search for it. For callers that cannot wait.

@@ -1,7 +1,8 @@
-//! Loads cold jobs back into memory when the store cannot write them to disk.
+//! Moves jobs away from run files that cannot be written, or are damaged.
 
 use std::collections::BTreeSet;
 
+use super::cold::EVICTED_JOBS_MAX;
 use crate::ids::JobId;
 use crate::state::{Body, Queue};
 
@@ -15,6 +16,14 @@ impl Queue {
         }
     }
 
+    /// Evicts unreserved jobs whose bodies are in this run file, because the store moves only the bodies of cold jobs.
+    pub fn evict_users_of(&mut self, file: u128) {
+        let is_there = |body: &Body| matches!(body, Body::Cold(at) if { at.file } == file);
+        let users =
+            self.jobs.iter().filter(|(id, job)| is_there(job.body()) && job.shelf(**id).is_some());
+        self.evict_jobs(users.map(|(id, _)| *id).take(EVICTED_JOBS_MAX).collect());
+    }
+
     /// Loads the bodies that hot jobs have in these run files.
     pub fn recall_bodies(&mut self, files: &BTreeSet<u128>) {
         let is_there = |body: &Body| matches!(body, Body::Cold(at) if files.contains(&{ at.file }));
@@ -22,7 +31,7 @@ impl Queue {
             self.jobs.iter().filter(|(_, job)| is_there(job.body())).map(|(id, _)| *id).collect();
         for id in chosen {
             let Body::Cold(at) = *self.job(id).body() else { continue };
-            let body = self.cold.body(at);
+            let Some(body) = self.cold.body(at) else { continue };
             let job = self.jobs.change(&id).expect("it was just looked at");
             self.job_counts.remove_bytes(job);
             job.replace_body(Body::Here(body));

@@ -16,7 +16,7 @@
 //! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run; the rules `pool`, `weight`, `rate`, `burst`, `coalesce` and `jitter`; reserves of restricted clients carry their permitted tubes; a failed resume begins a new session epoch |
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
 //! | 6 | the rules `overrun` and `share`; `EndOverruns` |
-//! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs |
+//! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `GiveBack`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs |
 
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,9 @@ impl Level {
 
     /// Checkpoints record the bytes of each tube's cold jobs.
     pub(crate) const COLD_BYTES: Self = Self(7);
+
+    /// A member gives back a reserved job whose body it cannot read.
+    pub(crate) const UNREADABLE_JOBS: Self = Self(7);
 
     /// The rule `overrun`.
     pub(crate) const OVERRUNS: Self = Self(6);

@@ -337,6 +337,7 @@ impl Action {
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
             Self::Disconnect => Level::HOLDING_RULE,
+            Self::GiveBack { .. } => Level::UNREADABLE_JOBS,
             Self::Early(EarlyAction::OpenInEpoch { .. }) => Level::SESSION_EPOCHS,
             Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
@@ -368,6 +369,7 @@ impl Action {
             | Self::CancelledOpen
             | Self::Detach
             | Self::Disconnect
+            | Self::GiveBack { .. }
             | Self::Identify(_)
             | Self::Leave
             | Self::End { .. }
@@ -569,6 +571,12 @@ pub enum Action {
     },
     /// As `Detach`, because the client's process has ended. Its session ends with its lease, whatever it holds.
     Disconnect,
+    /// Withdraws the reservation of a job whose body the member cannot read, and delays the job. If `is_repeated`, its
+    /// reserve follows again, under the same number. Has no outcome, and applies in any turn.
+    GiveBack {
+        job: JobId,
+        is_repeated: bool,
+    },
 }
 
 /// A command that can change a job which the session has not reserved.

@@ -77,23 +77,23 @@ pub struct TubeStats {
 }
 
 impl Queue {
-    /// `peek`: a job in any state.
-    pub fn peek(&self, job: JobId) -> Option<(JobId, Bytes)> {
+    /// `peek`: a job in any state, with its body unless that is unreadable.
+    pub fn peek(&self, job: JobId) -> Option<(JobId, Option<Bytes>)> {
         self.find_job(job).map(|found| (job, self.body_of(job, &found.body)))
     }
 
     /// `peek-ready`: the job of the used tube that a reserve would take. Pauses do not matter.
-    pub fn peek_ready(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+    pub fn peek_ready(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
         self.peek(self.first_ready(*self.tube_ids.get(used)?)?)
     }
 
     /// `peek-delayed`: the delayed job of the used tube that becomes ready first.
-    pub fn peek_delayed(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+    pub fn peek_delayed(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
         self.peek(self.first_delayed(*self.tube_ids.get(used)?)?)
     }
 
     /// `peek-buried`: the job of the used tube that was buried first.
-    pub fn peek_buried(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+    pub fn peek_buried(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
         self.peek(self.first_buried(*self.tube_ids.get(used)?)?.1)
     }
 

@@ -5,9 +5,9 @@
 //! tubes that depend on all records: [`Backup`] is the first pass, and [`Record::for_new_queue`]
 //! the second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{LogicalTime, TubeId};
+use crate::ids::{JobId, LogicalTime, TubeId};
 use crate::state::validation::{Item, RestoreError, contradiction};
 use crate::state::{ColdShelves, Header, Job, Lengths, PersistedTube, Record};
 
@@ -22,6 +22,8 @@ pub struct Backup {
     tubes: BTreeMap<TubeId, BackupTube>,
     /// The number of hot jobs in each tube.
     jobs: BTreeMap<TubeId, u64>,
+    /// The jobs that the new queue will not have.
+    left_out: BTreeSet<JobId>,
     keys: u64,
     /// The records that are copied unchanged: rules, last scheduled runs, credentials, transfers
     /// and the level.
@@ -70,6 +72,21 @@ impl Backup {
             | Record::SessionEpoch(_)
             | Record::Level(_) => {}
         }
+    }
+
+    /// Takes a job out of the summary, after all records have been looked at.
+    pub fn leave_out(&mut self, id: JobId, job: &Job) {
+        self.left_out.insert(id);
+        // Only the sum of a tube's hot and cold jobs matters.
+        match self.tubes.get_mut(&job.tube).filter(|tube| tube.cold_jobs > 0) {
+            Some(tube) => tube.cold_jobs -= 1,
+            None => _ = self.jobs.entry(job.tube).and_modify(|jobs| *jobs -= 1),
+        }
+    }
+
+    /// The jobs that were [left out](Self::leave_out).
+    pub fn left_out(&self) -> &BTreeSet<JobId> {
+        &self.left_out
     }
 
     /// The number of jobs.
@@ -127,7 +144,7 @@ impl Backup {
     }
 
     fn has_jobs(&self, id: TubeId, tube: &BackupTube) -> bool {
-        tube.cold_jobs > 0 || self.jobs.contains_key(&id)
+        tube.cold_jobs > 0 || self.jobs.get(&id).is_some_and(|jobs| *jobs > 0)
     }
 }
 

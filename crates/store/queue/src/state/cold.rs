@@ -38,8 +38,8 @@ pub type Place = (u64, JobId);
 
 /// A store of cold jobs.
 ///
-/// It must hand back what it was given, or end the process. While an entry is applied, there is no way
-/// to report a damaged file, and a member that lacks a job is worse than one that is down.
+/// It must hand back the jobs that it was given, or end the process, because a member that lacks a job would differ
+/// from the others. Only a body may be unreadable: no state depends on its bytes.
 pub trait ColdJobs: Debug + Send + Sync {
     /// Takes jobs in, which can be found from now on. None of them is reserved, and none is there
     /// already.
@@ -82,19 +82,25 @@ pub trait ColdJobs: Debug + Send + Sync {
     /// order. Each can be read until it is [let go](Self::let_go), or until its job is stored with it.
     fn keep(&mut self, bodies: Vec<(JobId, Bytes)>) -> Vec<ColdBody>;
 
-    /// Reads a body.
-    fn body(&self, at: ColdBody) -> Bytes;
+    /// Reads a body; `None` if it is unreadable.
+    fn body(&self, at: ColdBody) -> Option<Bytes>;
 
-    /// Like [`Self::body`], for a store that names the job if its body is damaged.
-    fn body_of(&self, _job: JobId, at: ColdBody) -> Bytes {
-        self.body(at)
+    /// Reports that the body of this job was needed, and is unreadable.
+    fn miss(&self, _job: JobId) {}
+
+    /// True for a short time after a [miss](Self::miss), while the body may still come from another member. Such a miss
+    /// spends the budget, so that the reader pauses and tries again.
+    fn awaits_body(&self) -> bool {
+        false
     }
 
-    /// Reads a range within a body, for a reader that can do without it: `None` if it is damaged. Only a range of the
-    /// whole body is verified.
+    /// Like [`Self::body`], for a range within a body. Only a range of the whole body is verified.
     fn inspect_body(&self, at: ColdBody, range: Range<usize>) -> Option<Bytes> {
-        Some(self.body(at).slice(range))
+        self.body(at).map(|body| body.slice(range))
     }
+
+    /// Lets a second job have an unreadable body. Each of the two lets it go.
+    fn share(&mut self, _at: ColdBody) {}
 
     /// Drops the body of a job that has ended.
     fn let_go(&mut self, at: ColdBody);
@@ -240,8 +246,8 @@ impl ColdJobs for ColdInMemory {
         bodies.into_iter().map(keep).collect()
     }
 
-    fn body(&self, at: ColdBody) -> Bytes {
-        self.bodies.get(&at.offset).expect("a body is there until it is let go").clone()
+    fn body(&self, at: ColdBody) -> Option<Bytes> {
+        Some(self.bodies.get(&at.offset).expect("a body is there until it is let go").clone())
     }
 
     fn let_go(&mut self, at: ColdBody) {

@@ -123,6 +123,7 @@ impl Totals {
             | Action::Identify(_)
             | Action::Rescope { .. }
             | Action::Disconnect
+            | Action::GiveBack { .. }
             | Action::Detach => return,
         };
         *total += 1;

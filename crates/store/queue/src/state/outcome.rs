@@ -23,6 +23,13 @@ pub enum Outcome {
         /// Its body.
         body: Body,
     },
+    /// Takes the place of `Reserved` at a member that cannot read the body. The job is reserved all the same.
+    Unreadable {
+        /// The job.
+        job: JobId,
+        /// Whether the level has [`GiveBack`](crate::Action::GiveBack).
+        can_give_back: bool,
+    },
     /// The session is blocked (see [`Turn`]): its turn is one higher now, and the reply
     /// follows.
     Waiting,
@@ -111,7 +118,7 @@ impl Outcome {
     pub(crate) fn kind_and_number(&self) -> (u64, u64) {
         match self {
             Self::Reply(reply) => KeptOutcome::of_reply(reply).kind_and_number(),
-            Self::Reserved { job, .. } => (5, job.0),
+            Self::Reserved { job, .. } | Self::Unreadable { job, .. } => (5, job.0),
             Self::Waiting => (16, 0),
             Self::Deferred => (17, 0),
             Self::Attached(attachment) => (19, attachment.last),
@@ -126,7 +133,9 @@ impl KeptOutcome {
     pub(crate) fn of(outcome: &Outcome) -> Option<Self> {
         match outcome {
             Outcome::Reply(reply) => Some(Self::of_reply(reply)),
-            Outcome::Reserved { job, .. } => Some(Self::Reserved { job: *job }),
+            Outcome::Reserved { job, .. } | Outcome::Unreadable { job, .. } => {
+                Some(Self::Reserved { job: *job })
+            }
             Outcome::Waiting
             | Outcome::Deferred
             | Outcome::Attached(_)

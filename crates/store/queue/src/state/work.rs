@@ -31,6 +31,8 @@ pub(crate) struct Work {
     pub(crate) moves_left: u32,
     /// Outcomes that have not been passed to the observer yet.
     pub(crate) outcomes: Vec<(SessionId, Outcome)>,
+    /// The outcomes, by connection, that wait for an unreadable body or behind one. The next step delivers them.
+    pub(crate) held: Vec<(SessionId, Outcome)>,
 }
 
 impl Work {

@@ -122,9 +122,9 @@ impl ColdJobs for ColdModel {
         bodies.into_iter().map(|(_, body)| model.keep(body)).collect()
     }
 
-    fn body(&self, at: ColdBody) -> Bytes {
+    fn body(&self, at: ColdBody) -> Option<Bytes> {
         let index = usize::try_from(at.offset).expect("a place in a list");
-        self.read().bodies[index].clone().expect("it was not let go")
+        Some(self.read().bodies[index].clone().expect("it was not let go"))
     }
 
     fn let_go(&mut self, at: ColdBody) {

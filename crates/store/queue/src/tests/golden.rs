@@ -483,7 +483,7 @@ fn outcomes() -> Vec<(&'static str, Outcome)> {
     };
     let others = golden::one_of_each!(Outcome {
         "inserted": Outcome::Reply(_) => Reply::Inserted(300).into(),
-        "reserved": Outcome::Reserved { .. } => Outcome::Reserved { job: JobId(301), body },
+        "reserved": Outcome::Reserved { .. } | Outcome::Unreadable { .. } => Outcome::Reserved { job: JobId(301), body },
         "waiting": Outcome::Waiting => Outcome::Waiting,
         "deferred": Outcome::Deferred => Outcome::Deferred,
         "attached": Outcome::Attached(_) => Outcome::Attached(Box::new(attachment)),

@@ -351,6 +351,9 @@ pub(super) fn action(command: &str) -> Action {
         }
         ["detach"] => Action::Detach,
         ["disconnect"] => Action::Disconnect,
+        ["give-back", job, rest @ ..] => {
+            Action::GiveBack { job: JobId(number(job)), is_repeated: rest == ["repeated"] }
+        }
         _ => of_line(command).unwrap_or_else(|| panic!("not a command: {command}")),
     }
 }
@@ -465,6 +468,7 @@ fn word(outcome: &Outcome) -> String {
         Outcome::Attached(attachment) => word_of_attachment(attachment),
         Outcome::Detached => "detached".into(),
         Outcome::Closed => "closed".into(),
+        Outcome::Unreadable { job, .. } => format!("unreadable {}", job.0),
     }
 }
 
@@ -495,9 +499,9 @@ fn command_named(word: &str) -> CommandName {
     named.expect("the word of a command")
 }
 
-fn found(job: Option<(JobId, Bytes)>) -> String {
+fn found(job: Option<(JobId, Option<Bytes>)>) -> String {
     job.map_or("NOT_FOUND".into(), |(id, body)| {
-        format!("FOUND {} {}", id.0, String::from_utf8_lossy(&body))
+        format!("FOUND {} {}", id.0, String::from_utf8_lossy(&body.expect("it is readable")))
     })
 }
 

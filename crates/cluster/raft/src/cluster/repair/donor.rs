@@ -13,9 +13,10 @@ use beanpole_coordination::lease::ticks;
 use beanpole_datadir::repair::Offer;
 use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{DataFile, Remedy};
-use beanpole_queue::MemberId;
+use beanpole_queue::{JobId, MemberId};
 use beanpole_system::chain::Chain;
 use beanpole_system::offload;
+use beanpole_wal::background::PIECE_BYTES_MAX;
 use beanpole_wal::wal::EntryId;
 
 pub(super) const DAMAGED_TOO: &str = "its files are damaged too";
@@ -26,7 +27,7 @@ const PIECE_PAUSE: Duration = Duration::from_millis(10);
 /// A checkpoint is released if its borrower has not asked for this long.
 const LOAN_IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// How long a request waits for an empty entry to be committed.
+/// How long a request waits for an entry to be committed or applied.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
@@ -65,6 +66,9 @@ impl Cluster {
                 self.repair.loans.lock().remove(&member);
                 RepairAnswer::Done
             }
+            RepairRequest::Body { job, offset, index_min } => {
+                self.read_body(JobId(job), offset, index_min).await
+            }
             RepairRequest::Replay(committed) => self.replay_without_leader(committed).await,
         }
     }
@@ -96,7 +100,10 @@ impl Cluster {
         }
         // A new checkpoint would list the damaged file.
         if self.store.remedy().is_some_and(|it| it != Remedy::Checkpoint) {
-            return RepairAnswer::Unable(DAMAGED_TOO.to_owned());
+            return match self.repair.is_beyond_mending.load(Ordering::Relaxed) {
+                true => RepairAnswer::Unable(DAMAGED_TOO.to_owned()),
+                false => RepairAnswer::NotYet,
+            };
         }
         if self.replica.applied_index() >= index_min {
             self.store.state.want_checkpoint(index_min.max(1));
@@ -115,6 +122,20 @@ impl Cluster {
             // This member is stopping.
             Err(_) => RepairAnswer::NotYet,
         }
+    }
+
+    /// The receiver verifies the body, so a damaged file can still provide its other ones.
+    async fn read_body(&self, job: JobId, offset: u64, index_min: u64) -> RepairAnswer {
+        if timeout(ENTRY_TIMEOUT, self.replica.applied_to(index_min)).await.is_err() {
+            return RepairAnswer::NotYet;
+        }
+        self.store.state.repair_turn().await;
+        let start = usize::try_from(offset).unwrap_or(usize::MAX);
+        let piece = self.replica.with_state(|state| {
+            let job = state.queue.find_job(job)?;
+            state.queue.inspect_body(job.body(), start..start.saturating_add(PIECE_BYTES_MAX))
+        });
+        piece.map_or(RepairAnswer::Lacks, RepairAnswer::Piece)
     }
 
     async fn read_lent(

@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::fetch::{RETRY_PAUSE, RepairLink, Search};
+use super::{bodies, in_place};
 use crate::cluster::Cluster;
 use crate::cluster::repair_state::{self, Obstacle};
 use crate::cluster::rpc::messages::{RepairAnswer, RepairRequest};
@@ -38,7 +40,11 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let Some(damage) = cluster.store.damage() else { return pending().await };
-    tokio::join!(keep_peers_saved(&cluster, damage), keep_repaired(&cluster, damage));
+    tokio::join!(
+        keep_peers_saved(&cluster, damage),
+        keep_repaired(&cluster, damage),
+        bodies::keep_readable(&cluster, damage)
+    );
 }
 
 async fn keep_peers_saved(cluster: &Cluster, damage: &Arc<Damage>) {
@@ -59,6 +65,7 @@ async fn keep_peers_saved(cluster: &Cluster, damage: &Arc<Damage>) {
 async fn keep_repaired(cluster: &Cluster, damage: &Damage) {
     loop {
         *cluster.repair.obstacle.lock() = None;
+        cluster.repair.is_beyond_mending.store(false, Ordering::Relaxed);
         let Some(remedy) = cluster.store.remedy() else {
             cluster.store.download().expect("it has a data directory").discard().await;
             damage.found().await;
@@ -94,7 +101,24 @@ struct Repair<'a> {
 
 impl Repair<'_> {
     /// Never completes: the damage ends, or the process does.
-    async fn run(mut self) {
+    async fn run(self) {
+        let Self { cluster, damage, remedy, .. } = self;
+        if remedy == Remedy::Checkpoint {
+            return self.replace_files().await;
+        }
+        let given_up = Notify::new();
+        let give_up = || {
+            cluster.repair.is_beyond_mending.store(true, Ordering::Relaxed);
+            given_up.notify_one();
+        };
+        let replace = async {
+            given_up.notified().await;
+            self.replace_files().await;
+        };
+        tokio::join!(in_place::run(cluster, damage, remedy, give_up), replace);
+    }
+
+    async fn replace_files(mut self) {
         // One incident may have damaged the log too, and no start would get past that. The remedy then changes.
         let has_no_repair = matches!(self.require_restart(), Err(Obstacle::Alone));
         let needs_restart = self.remedy != Remedy::Checkpoint && !has_no_repair;
@@ -230,7 +254,10 @@ impl Cluster {
     /// Transfers the leadership to a voter without damage, because only the leader sends snapshots. Returns whether
     /// it has.
     async fn hand_over_for_damage(&self, remedy: Remedy) -> bool {
-        let ends_at_once = remedy == Remedy::Checkpoint && self.repair.obstacle.lock().is_none();
+        let ends_at_once = match remedy {
+            Remedy::Checkpoint => self.repair.obstacle.lock().is_none(),
+            Remedy::Replay | Remedy::Copy => !self.repair.is_beyond_mending.load(Ordering::Relaxed),
+        };
         if ends_at_once || !self.leads() {
             return false;
         }

@@ -268,6 +268,8 @@ pub(in crate::cluster) enum RepairRequest {
     Return,
     /// This entry is committed. Asks a member that has no leader to apply its log up to there, so that it can lend a checkpoint.
     Replay(EntryId),
+    /// Asks for a piece of a job's body, as of this entry or later. 0.6.0 refuses it.
+    Body { job: u64, offset: u64, index_min: u64 },
 }
 
 /// The answer to a [`RepairRequest`].
@@ -286,6 +288,8 @@ pub(in crate::cluster) enum RepairAnswer {
     Piece(Bytes),
     /// The receiver has lost entries that it had acknowledged, which a copy must not hide.
     RolledBack,
+    /// The sender cannot read that body either, or its job is finished.
+    Lacks,
 }
 
 pub(in crate::cluster) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {

@@ -7,7 +7,7 @@ use super::early::is_poll;
 use super::limits::Limit;
 use super::pending::{Pending, Stage};
 use crate::context::{ReadContext, reads};
-use beanpole_protocol::{Command, TubeName};
+use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_queue::{Op, Queue};
 use beanpole_raft::{ReadId, Scope};
 
@@ -143,7 +143,7 @@ impl Pipeline {
                 return false;
             }
             assert!(
-                self.answer_first_read(queue, context),
+                self.answer_first_read(queue, context) || queue.is_read_budget_spent(),
                 "reads that wait for an index are in front"
             );
         }
@@ -211,7 +211,7 @@ impl Pipeline {
     }
 
     /// Answers the first command if it is a read, and then the commands behind it whose replies are known. Returns
-    /// false if it is not a read.
+    /// false if it is not a read, or has to wait for a body.
     fn answer_first_read(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { number, command }) = self.pending.front() else { return false };
         let tubes = self.early.tubes.clone();
@@ -220,6 +220,9 @@ impl Pipeline {
         let refused = authorizer.and_then(|it| it.authorize_read(command, queue, context));
         let sees = |tube: &TubeName| self.authorizer.as_ref().is_none_or(|it| it.sees(tube));
         let reply = refused.unwrap_or_else(|| reads::answer(command, queue, context, &sees));
+        if reply == Reply::InternalError && queue.awaits_body() {
+            return false;
+        }
         let number = *number;
         let begun = self.take_back_beginning();
         self.push_reply(number, &reply);

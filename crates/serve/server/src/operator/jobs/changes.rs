@@ -90,13 +90,6 @@ impl Operator {
         let JobChangeRequest { selection, change, after, limit } = request;
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
-        // A copy reads its bodies when it is applied, so a damaged one would end every replay of that entry.
-        let is_damaged = self.member.damage().is_some_and(|it| !it.damaged().is_empty());
-        if is_damaged && matches!(change, JobChange::CopyTo(_)) {
-            let why =
-                "jobs cannot be copied while a file is damaged: see `beanpole cluster status`";
-            return Err(Refusal::Request(why.to_owned()));
-        }
         let states = changed_states(change, &selection.states);
         if states.is_empty() {
             return Ok(Reply::JobsChanged(JobsChanged::default()));
@@ -135,7 +128,7 @@ impl Operator {
     ) -> Result<Vec<JobId>, Refusal> {
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
         let is_copied = matches!(change, JobChange::CopyTo(_));
-        let (mut copied_bytes, mut cold_bodies, mut damaged) = (0, 0, None);
+        let (mut copied_bytes, mut cold_bodies) = (0, 0);
         self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
             let stays = match change {
                 JobChange::MoveTo(to) => to == queue.tube_of(job).as_str(),
@@ -151,10 +144,6 @@ impl Operator {
             {
                 return Take::Full;
             }
-            if is_copied && queue.inspect_body(job.body(), 0..usize::MAX).is_none() {
-                damaged = Some(id);
-                return Take::Full;
-            }
             jobs.push(id);
             if is_copied {
                 bodies.push(job.body().length());
@@ -164,12 +153,6 @@ impl Operator {
             Take::Taken
         })
         .await;
-        if let Some(JobId(id)) = damaged {
-            let why = format!(
-                "job {id} cannot be copied, because it is damaged: see `beanpole cluster status`"
-            );
-            return Err(Refusal::Request(why));
-        }
         // Jobs from the disk come into memory when they move.
         if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_) | JobChange::Retry { .. }) {
             self.require_room(&bodies).await?;

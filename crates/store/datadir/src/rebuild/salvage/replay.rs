@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use beanpole_cold::RunSet;
-use beanpole_queue::{Batch, JobId, Nobody, OperatorAction, Part as BatchPart, Queue};
+use beanpole_queue::{Nobody, Queue};
 use beanpole_system::memory::Memory;
 use beanpole_system::worker;
 use beanpole_wal::error::{Context, Part, StorageError};
@@ -56,9 +56,6 @@ impl Salvage {
                     break;
                 }
                 let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
-                if batch.as_ref().is_some_and(|it| copies_damaged_job(&state.queue, it)) {
-                    break;
-                }
                 if let Some(batch) = batch {
                     // After a panic, the state is only dropped.
                     let apply = AssertUnwindSafe(|| state.queue.apply(&batch, &mut Nobody));
@@ -104,23 +101,6 @@ impl Salvage {
         };
         Ok(Some((state, cold)))
     }
-}
-
-/// Such an entry cannot be applied. The salvage goes on as after a gap in the log, and reports the copies as missing.
-fn copies_damaged_job(queue: &Queue, batch: &Batch) -> bool {
-    let is_damaged = |id: &JobId| {
-        queue
-            .find_job(*id)
-            .is_some_and(|job| queue.inspect_body(job.body(), 0..usize::MAX).is_none())
-    };
-    batch.parts.iter().any(|part| match part {
-        BatchPart::Operator { action, .. }
-        | BatchPart::OperatorIf { action, .. }
-        | BatchPart::OperatorBy { action, .. } => {
-            matches!(action, OperatorAction::Copy { .. }) && action.jobs().iter().any(is_damaged)
-        }
-        _ => false,
-    })
 }
 
 /// Moves jobs to run files until the rest fits in memory. Unlike a server, it can wait for the disk.

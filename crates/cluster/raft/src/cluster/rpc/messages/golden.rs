@@ -235,6 +235,7 @@ fn the_messages_of_a_repair_keep_their_bytes() {
         ("verify", RepairRequest::Verify { file: DataFile::Checkpoint(900) }),
         ("return", RepairRequest::Return),
         ("replay", RepairRequest::Replay(EntryId { term: 5, member: 3, index: 900 })),
+        ("body", RepairRequest::Body { job: 7, offset: 1, index_min: 900 }),
     ];
     golden::check("crates/cluster/raft/src/golden/repair_requests.txt", &requests, bytes, |body| {
         read(body)
@@ -249,6 +250,7 @@ fn the_messages_of_a_repair_keep_their_bytes() {
         ("offer", RepairAnswer::Offer(offer)),
         ("piece", RepairAnswer::Piece(Bytes::from_static(b"job"))),
         ("rolled back", RepairAnswer::RolledBack),
+        ("lacks", RepairAnswer::Lacks),
     ];
     golden::check("crates/cluster/raft/src/golden/repair_answers.txt", &answers, bytes, |body| {
         read(body)

@@ -1,0 +1,189 @@
+//! Gets unreadable bodies from other members, and sets aside the jobs whose bodies all of them lack.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use tokio::time::timeout;
+
+use super::fetch::RepairLink;
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::{RepairAnswer, RepairRequest};
+use beanpole_datadir::Damage;
+use beanpole_datadir::repair::{BodyPlace, CopyError, Standing};
+use beanpole_protocol::admin::{JobChange, JobChangeRequest, JobSelection, PAGE_MAX, Request};
+use beanpole_queue::{JobId, JobStateName, MemberId};
+use beanpole_system::chain::Chain;
+use beanpole_system::clock::since_boot;
+use beanpole_system::simulated::reached;
+
+/// The time between two rounds. It is shorter than the delay of a job that was given back.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a job that is set aside is tried again, because an operator may have put a good file back.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The longest wait for the leader to bury jobs. The next round asks again.
+const BURY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// One pass over the unreadable jobs.
+struct Round<'a> {
+    cluster: &'a Arc<Cluster>,
+    damage: &'a Damage,
+    /// Whether the jobs that are set aside are tried too.
+    is_retry: bool,
+    /// The links to the members that were asked; `None` after a failure.
+    links: BTreeMap<u64, Option<RepairLink>>,
+    /// The lost jobs that are not buried yet.
+    lost: Vec<u64>,
+}
+
+/// Runs until cancelled.
+pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
+    let mut retry_at = Duration::ZERO;
+    loop {
+        // Until then, a job may be missing only because the log is not replayed.
+        cluster.replica.opened().await;
+        let is_retry = since_boot() >= retry_at;
+        if is_retry {
+            retry_at = since_boot() + RETRY_INTERVAL;
+        }
+        Round { cluster, damage, is_retry, links: BTreeMap::new(), lost: Vec::new() }.run().await;
+        match damage.unreadable.all().is_empty() {
+            true => damage.unreadable.added().await,
+            false => drop(timeout(ROUND_INTERVAL, damage.unreadable.added()).await),
+        }
+    }
+}
+
+impl Round<'_> {
+    async fn run(mut self) {
+        let mut jobs = Vec::from_iter(self.damage.unreadable.all());
+        // Clients wait for the new ones.
+        jobs.sort_by_key(|(_, standing)| *standing != Standing::New);
+        for (job, before) in &jobs {
+            let after = self.settle(*job, *before).await;
+            self.damage.unreadable.set(*job, after);
+            if after == Some(Standing::Lost) && *before != Standing::Lost {
+                tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/DAMAGE.md", job.0);
+            }
+        }
+        if !jobs.is_empty() {
+            self.cluster.store.save_unreadable().await;
+        }
+        for ids in self.lost.chunks(PAGE_MAX) {
+            let selection = JobSelection { ids: ids.to_vec(), ..JobSelection::default() };
+            let step =
+                JobChangeRequest { selection, change: JobChange::Bury, after: None, limit: None };
+            let request = Request::ChangeJobs(step);
+            drop(timeout(BURY_TIMEOUT, self.cluster.ask_leader_patiently(&request, true)).await);
+        }
+    }
+
+    /// Returns what has become of a job; `None` if nothing remains to be done or told.
+    async fn settle(&mut self, id: JobId, before: Standing) -> Option<Standing> {
+        let cluster = self.cluster;
+        cluster.store.state.repair_turn().await;
+        let (place, is_buried) = cluster.replica.with_state(|state| {
+            let job = state.queue.find_job(id)?;
+            let stats = state.queue.stats_of_job(id, &job, state.queue.now());
+            Some((cluster.store.body_place(&job), stats.state == JobStateName::Buried))
+        })?;
+        let is_set_aside = is_buried && matches!(before, Standing::Lost | Standing::Found);
+        if is_set_aside && !self.is_retry {
+            return Some(before);
+        }
+        let missing = match place {
+            Some(place) => self.mend(id, &place, before).await.err(),
+            None => None,
+        };
+        match missing {
+            // It may have been delayed or buried before, so only an operator knows whether it should run now.
+            None => is_set_aside.then_some(Standing::Found),
+            Some(Standing::Lost) if !is_buried => {
+                self.lost.push(id.0);
+                missing
+            }
+            Some(_) if is_set_aside => Some(Standing::Lost),
+            Some(_) => missing,
+        }
+    }
+
+    /// Makes a body readable. The error is `Wanted` or `Lost`.
+    async fn mend(
+        &mut self,
+        job: JobId,
+        place: &BodyPlace,
+        before: Standing,
+    ) -> Result<(), Standing> {
+        let Err(error) = place.verify().await else { return Ok(()) };
+        if before == Standing::New {
+            tracing::error!(target: "beanpole", "job {} is unreadable: {}", job.0, Chain(&error));
+        }
+        // A lack of descriptors passes, and the files of a copy must not change.
+        if !error.is_loss() || self.damage.is_displaced() {
+            return Err(Standing::Wanted);
+        }
+        let fetched = self.fetch(job, place).await;
+        if fetched.is_err() && before == Standing::New {
+            place.suspect();
+        }
+        match place.restore(fetched?, error).await {
+            Ok(()) => {
+                reached("body mended");
+                tracing::warn!(target: "beanpole", "job {} was repaired with another member's copy", job.0);
+                Ok(())
+            }
+            Err(error) if before == Standing::New => {
+                tracing::error!(target: "beanpole", "cannot repair job {}: {}", job.0, Chain(&error));
+                Err(Standing::Wanted)
+            }
+            Err(_) => Err(Standing::Wanted),
+        }
+    }
+
+    /// The body is `Lost` only if every other member has answered.
+    async fn fetch(&mut self, job: JobId, place: &BodyPlace) -> Result<Bytes, Standing> {
+        let (cluster, mut missing) = (self.cluster, Standing::Lost);
+        let mut peers = cluster.others();
+        // Clients wait, and the dial of a member that is away takes seconds.
+        let status = |id| cluster.replica.with_state(|state| state.queue.member(MemberId(id)));
+        peers.sort_by_key(|(id, _)| !status(*id).is_some_and(|it| it.is_heard && !it.is_over));
+        for (member, address) in peers {
+            let link = match self.links.remove(&member) {
+                Some(link) => link,
+                None => RepairLink::open(&cluster.identity, member, &address).await.ok(),
+            };
+            let slot = self.links.entry(member).or_insert(link);
+            let answer = match slot {
+                Some(link) => ask(link, job, place, cluster.replica.applied_index()).await.ok(),
+                None => None,
+            };
+            match answer {
+                Some(Some(body)) => return Ok(body),
+                Some(None) => {}
+                None => (*slot, missing) = (None, Standing::Wanted),
+            }
+        }
+        Err(missing)
+    }
+}
+
+/// `None` if that member lacks the body.
+async fn ask(
+    link: &mut RepairLink,
+    JobId(job): JobId,
+    place: &BodyPlace,
+    index_min: u64,
+) -> Result<Option<Bytes>, CopyError> {
+    let mut body = BytesMut::with_capacity(place.length());
+    while body.len() < place.length() {
+        let offset = body.len() as u64;
+        match link.ask(RepairRequest::Body { job, offset, index_min }).await? {
+            RepairAnswer::Piece(piece) if !piece.is_empty() => body.extend_from_slice(&piece),
+            _ => return Ok(None),
+        }
+    }
+    Ok(place.fits(&body).then(|| body.freeze()))
+}

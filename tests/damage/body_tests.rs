@@ -1,0 +1,190 @@
+//! A damaged body ends no process, and costs at most its own job.
+
+use std::fs;
+use std::ops::RangeInclusive;
+
+use super::scene::{Scene, Setup, body, expect_jobs, flip_job, put_jobs};
+use crate::support::{
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, agent_before, cluster_options, wait_until,
+};
+
+const JOBS: u64 = 5000;
+
+/// A job that is on disk.
+const COLD: u64 = 3000;
+
+/// Reserves jobs as a worker does, and requires these, in order and intact. It keeps them, which needs no fsync.
+#[track_caller]
+fn expect_reserves(worker: &mut Client, ids: impl IntoIterator<Item = u64>) {
+    for id in ids {
+        let (reply, body) = (worker.ask("reserve").expect("it is connected"), body(id));
+        assert!(
+            reply == format!("RESERVED {id} {}\r\n{body}", body.len()),
+            "job {id}: {reply:.60}"
+        );
+    }
+}
+
+fn without_cold(ids: RangeInclusive<u64>) -> impl Iterator<Item = u64> {
+    ids.filter(|id| *id != COLD)
+}
+
+#[track_caller]
+fn until_state(client: &mut Client, id: u64, state: &str) {
+    let (command, line) = (format!("stats-job {id}"), format!("\nstate: {state}\n"));
+    wait_until(state, PATIENCE, || client.ask(&command).expect("it is connected").contains(&line));
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
+    let machine = Machine::new();
+    let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let problems = || machine.json("cluster status -b data")["problems"].clone();
+    let is_only_problem = || {
+        let problems = problems();
+        problems[1].is_null()
+            && problems[0].to_string().contains("job 3000 is unreadable, and is set aside")
+    };
+    let mut server = start();
+    put_jobs(&mut client(), JOBS);
+    machine.output("backup --to first -b data");
+    flip_job(&machine.path("data"), COLD);
+
+    let mut worker = client();
+    expect_reserves(&mut worker, without_cold(1..=JOBS));
+    until_state(&mut worker, COLD, "buried");
+    assert!(worker.ask("stats-job 3000").unwrap().contains("\nreserves: 0\n"));
+    worker.expect("peek-buried", "INTERNAL_ERROR");
+    for command in ["kick 1", "reserve-job 3000"] {
+        worker.expect(command, if command == "kick 1" { "KICKED 1" } else { "INTERNAL_ERROR" });
+        worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+        until_state(&mut worker, COLD, "buried");
+    }
+    drop(worker);
+    wait_until("the other jobs have left the damaged file", 4 * PATIENCE, is_only_problem);
+
+    machine.output("backup --to second -b data");
+    let restored = machine.json("restore --from second --data-dir restored");
+    assert_eq!((&restored["jobs"], &restored["unreadable"][0]), (&(JOBS - 1).into(), &COLD.into()));
+    assert!(machine.output("tube jobs --id 3000 -b data").contains("3000"));
+    assert!(machine.output("tube search job-00003001 -b data").contains("3001"));
+    assert!(machine.run("tube job 3000 -b data").stdout.contains("is damaged on this member"));
+
+    // The next start replays the copy.
+    machine.output("tube copy default --id 3000 --to saved --yes -b data");
+    assert_eq!(server.ended(), None);
+    server.kill();
+    let _server = start();
+    client().expect("peek 5001", "INTERNAL_ERROR");
+    client().expect("delete 5001", "DELETED");
+    wait_until("the problem has outlasted the restart", PATIENCE, is_only_problem);
+    let pasted =
+        problems()[0]["fix"].as_str().unwrap().split('`').nth(1).unwrap().replace("ID", "3000");
+    machine.output(&format!("{} --yes -b data", pasted.strip_prefix("beanpole ").unwrap()));
+    wait_until("the problem ends", PATIENCE, || problems()[0].is_null());
+    expect_reserves(&mut client(), without_cold(1..=JOBS));
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_job_that_is_set_aside_can_be_kicked_once_a_restart_has_rebuilt_it() {
+    let machine = Machine::new();
+    let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let says = |words| machine.output("cluster status -b data").contains(words);
+    let mut server = start();
+    put_jobs(&mut client(), JOBS);
+    flip_job(&machine.path("data"), COLD);
+    client().expect("peek 3000", "INTERNAL_ERROR");
+    until_state(&mut client(), COLD, "buried");
+    wait_until("it asks for a restart", PATIENCE, || says("restart this server first"));
+    server.kill();
+    let _server = start();
+    wait_until("the job is readable", PATIENCE, || says("`beanpole tube kick --id ID`"));
+    machine.output("tube kick --id 3000 --yes -b data");
+    wait_until("the problem ends", PATIENCE, || !says("job 3000"));
+    expect_reserves(&mut client(), 1..=JOBS);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn members_mend_each_others_bodies_without_a_restart() {
+    let mut scene = Scene::filled(Setup::Created);
+    let cold = scene.cold_job();
+    let flip = |host: usize, id| flip_job(&scene.hosts[host].data(), id);
+    // A reserve, a peek and a backup each come upon one. Two members lack the same job.
+    let files = [flip(0, cold), flip(1, cold), flip(1, cold + 1), flip(2, cold + 2)];
+    expect_reserves(&mut scene.client(0), 1..=scene.jobs);
+    expect_jobs(&mut scene.client(1), scene.jobs);
+    scene.back_up(&[2]);
+    scene.expect_whole();
+    assert!(files.iter().all(|it| it.exists()));
+    for host in &scene.hosts {
+        let log = host.log();
+        assert!(
+            log.contains("was repaired with another member's copy") && !log.contains("restarting"),
+            "{log}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_job_is_not_set_aside_while_a_member_that_may_have_it_is_away() {
+    let mut scene = Scene::filled(Setup::Created);
+    let cold = scene.cold_job();
+    scene.stop(2);
+    (0..2).for_each(|host| drop(scene.flip(host)));
+    let mut worker = scene.client(0);
+    expect_reserves(&mut worker, (1..=scene.jobs).filter(|id| *id != cold));
+    scene.until_problems(0, "on member 1, job", 1);
+    // It comes back from its delay, and is given back again.
+    worker.expect("reserve-with-timeout 6", "TIMED_OUT");
+    until_state(&mut worker, cold, "delayed");
+    scene.start(2);
+    expect_reserves(&mut worker, [cold]);
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_can_be_replaced_although_all_have_lost_a_body() {
+    let mut scene = Scene::filled(Setup::Created);
+    let (cold, id) = (scene.cold_job(), scene.id(2));
+    (0..3).for_each(|host| drop(scene.flip(host)));
+    scene.back_up(&[0, 1, 2]);
+    until_state(&mut scene.client(1), cold, "buried");
+    scene.stop(2);
+    fs::remove_dir_all(scene.hosts[2].data()).unwrap();
+    scene.replace(2, id);
+    let mut worker = scene.client(2);
+    expect_reserves(&mut worker, (1..=scene.jobs).filter(|id| *id != cold));
+    worker.expect("peek-buried", "INTERNAL_ERROR");
+    worker.expect(&format!("delete {cold}"), "DELETED");
+    scene.until_healthy();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_worker_behind_an_agent_gets_all_jobs_but_the_one_that_every_member_has_lost() {
+    let flags = ["--memory", "96M"].map(str::to_owned).to_vec();
+    let cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() }).unwrap();
+    put_jobs(&mut cluster.client(0), JOBS);
+    for member in 0..3 {
+        Machine::new().output(&format!("backup --to backup -b {}", cluster.data(member).display()));
+    }
+    (0..3).for_each(|member| drop(flip_job(&cluster.data(member), COLD)));
+    let agent = agent_before(&cluster);
+    let mut worker = agent.client();
+    expect_reserves(&mut worker, without_cold(1..=JOBS));
+    (0..3).for_each(|member| until_state(&mut cluster.client(member), COLD, "buried"));
+    // The kicked job goes to the waiting worker, whose wait continues.
+    worker.send(b"reserve\r\n").unwrap();
+    cluster.client(1).expect("kick 1", "KICKED 1");
+    until_state(&mut cluster.client(1), COLD, "buried");
+    cluster.client(1).put("0 0 60", b"next").unwrap();
+    assert_eq!(worker.reply_line().unwrap(), "RESERVED 5001 4\r\nnext");
+    assert!(!cluster.logs().contains("restarting"));
+}
