@@ -9,6 +9,7 @@
 //! are what it needs of them.
 
 mod applying;
+mod byte_count;
 mod checkpoint;
 pub mod codec;
 mod cold;

@@ -14,6 +14,7 @@ use beanpole_system::memory::Memory;
 use beanpole_system::offload;
 use beanpole_system::periodic;
 
+use crate::byte_count;
 use crate::checkpoint::writing::{Checkpointer, NoCheckpoint};
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
@@ -73,6 +74,7 @@ impl Upkeep {
                 // Concurrently, because clients may wait for run files while a checkpoint is made.
                 tokio::join!(
                     compaction.run(&state, &host),
+                    byte_count::keep_counted(&state, checkpointer.cold.clone()),
                     keep_log_short(&state, space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
                     follow_available_memory(state.memory()),

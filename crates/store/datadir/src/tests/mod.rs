@@ -20,11 +20,13 @@ use crate::checkpoint::snapshot::ReceiverContext;
 use crate::checkpoint::writing::Checkpointer;
 use crate::{CheckpointLimits, Durability, FIRST_MEMBER, Host, OpenOptions, Store, Upkeep};
 
+mod byte_count;
 mod cost;
 mod eviction;
 mod founding;
 mod full_disk;
 mod golden;
+mod outdated;
 mod run_files;
 mod sides;
 mod snapshot;
