@@ -56,7 +56,7 @@ fn a_pool_is_one_row_and_a_tube_that_waits_for_its_turn_is_no_problem() {
         check(&ann.get(page).body, &["orders.b", "held by max_reserved"], &[]);
     }
     check(&ann.get("/tubes?pool=orders").body, &[], &["name=default"]);
-    check(&output(dir.path(), "tube list"), &["orders.* orders max_reserved\n"], &[]);
+    check(&output(dir.path(), "tube list"), &["orders.* orders max_reserved 2\n"], &[]);
     let shown = ["\norders [+2] 3 1 0 0 1 0 ", "\nheld back: orders.a (max_reserved)\n"];
     check(&output(dir.path(), "top --once --every 1"), &shown, &["orders.b", "nobody"]);
 

@@ -82,6 +82,7 @@ fn expect_the_jobs_of_beanstalkd(scene: &Scene, flags: &[&str]) {
     let (expected, found) = (ask(&mut beanstalkd), ask(&mut beanpole));
     assert!(expected.len() > 50, "{} jobs", expected.len());
     expect_same(&expected, &found, began);
+    crate::tubes::bytes_tests::expect_bytes_of_jobs(&scene.data);
     // A start from the log of beanpole, too.
     beanpole.kill();
     beanpole.restart();

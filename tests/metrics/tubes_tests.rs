@@ -26,6 +26,8 @@ fn tubes_show_what_is_in_them_and_how_long_the_next_job_has_waited() {
         |metric: &str, tube: &str| all.value(&format!("beanpole_{metric}{{tube=\"{tube}\"}}"));
     for (metric, of, value) in [
         ("tube_jobs_created_total", "mail-2", 2.0),
+        ("tube_bytes", "mail-2", 2.0),
+        ("tube_bytes", "default", 0.0),
         ("tube_using", "mail-2", 1.0),
         ("tube_watching", "default", 1.0),
         ("tube_waiting", "default", 0.0),
@@ -42,6 +44,7 @@ fn tubes_show_what_is_in_them_and_how_long_the_next_job_has_waited() {
     assert!(!mails.body.contains("default"), "{}", mails.body);
     let ready = "beanpole_tube_jobs{tube=\"mail-*\",state=\"ready\"}";
     assert_eq!(mails.value(ready), Some(2.0), "{}", mails.body);
+    assert_eq!(mails.value("beanpole_tube_bytes{tube=\"mail-*\"}"), Some(2.0), "{}", mails.body);
     assert!(!mails.body.contains("_total"), "totals of groups could fall: {}", mails.body);
     client.ask("use mail-3").expect("the server answers");
     get_until(port, "/metrics/tubes?tube=mail-3", |tubes| tubes.body.contains("mail-3"));

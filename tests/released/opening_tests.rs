@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::hosts::{self, Members};
 use super::{Left, TURN_ADDRESS, format_of, left, take_turn};
 use crate::support::{Client, Host, PATIENCE, Target, run_to_end, tube_command, wait_until};
+use crate::tubes::bytes_tests::expect_bytes_of_jobs;
 
 #[test]
 fn the_data_of_a_server_that_was_killed_under_load_is_complete() {
@@ -36,6 +37,14 @@ fn the_complete_state_is_read_from_run_files_checkpoint_and_log() {
     for left in left("kept") {
         let server = left.look(left.server());
         left.take_all(server);
+    }
+}
+
+#[test]
+fn the_bytes_of_tubes_are_counted_from_the_run_files_of_every_format() {
+    for left in left("kept") {
+        let _server = left.server();
+        expect_bytes_of_jobs(&left.data(1));
     }
 }
 

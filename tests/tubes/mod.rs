@@ -1,5 +1,6 @@
 //! What operators see and change of tubes and jobs, over the admin socket of real servers.
 
+pub(crate) mod bytes_tests;
 mod change_tests;
 mod concurrent_tests;
 mod failed_tests;

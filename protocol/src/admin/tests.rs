@@ -367,6 +367,7 @@ fn longest_tube(name: &str) -> TubeStatus {
         reserved: u64::MAX,
         delayed: u64::MAX,
         buried: u64::MAX,
+        bytes: Some(u64::MAX),
         created: u64::MAX,
         deleted: u64::MAX,
         using: u64::MAX,

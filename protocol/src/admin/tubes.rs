@@ -61,6 +61,8 @@ pub enum TubeSort {
     Ready,
     /// By the number of buried jobs.
     Buried,
+    /// By the bytes of the jobs. A member of 0.6.0 refuses it.
+    Bytes,
 }
 
 /// Some tubes.
@@ -84,6 +86,9 @@ pub struct TubeStatus {
     pub reserved: u64,
     pub delayed: u64,
     pub buried: u64,
+    /// The total length of the bodies of all those jobs. `None` while the member counts them, and from one of 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
     /// Jobs put into it since it exists.
     pub created: u64,
     pub deleted: u64,
@@ -162,6 +167,11 @@ impl fmt::Display for TubeHold {
 }
 
 impl TubeStatus {
+    /// A tube that does not exist at the moment.
+    pub fn empty(name: String) -> Self {
+        Self { name, bytes: Some(0), ..Self::default() }
+    }
+
     /// True for a pause until `resume`. That is stored as the longest possible one, of 136 years.
     pub fn is_paused_until_resumed(&self) -> bool {
         self.pause > u64::from(u32::MAX / 2)

@@ -23,7 +23,7 @@ pub(super) fn text(reply: &Reply) -> String {
         Reply::Tubes(page) => table(
             [
                 "TUBE", "READY", "RESERVED", "DELAYED", "BURIED", "WATCHING", "WAIT", "PAUSE",
-                "RULES", "POOL", "HELD",
+                "RULES", "POOL", "HELD", "BYTES",
             ],
             page.tubes.iter().map(tube),
         ),
@@ -148,7 +148,7 @@ fn table<const COLUMNS: usize>(
     aligned(&std::iter::once(headings.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
 }
 
-fn tube(tube: &TubeStatus) -> [String; 11] {
+fn tube(tube: &TubeStatus) -> [String; 12] {
     [
         user_text(&tube.name),
         tube.ready.to_string(),
@@ -165,6 +165,7 @@ fn tube(tube: &TubeStatus) -> [String; 11] {
         optional(tube.rules.clone()),
         optional(tube.pool_tubes.map(|_| tube.name.clone()).or_else(|| tube.pool.clone())),
         optional(tube.held.as_ref().map(ToString::to_string)),
+        optional(tube.bytes.map(|bytes| bytes.to_string())),
     ]
 }
 

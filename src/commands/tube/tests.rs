@@ -90,6 +90,7 @@ impl Fake {
             ready: count(name, JobState::Ready),
             reserved: count(name, JobState::Reserved),
             buried: count(name, JobState::Buried),
+            bytes: (name == "mail").then_some(2048),
             wait: 7300,
             rules: (name == "mail").then(|| "m*".to_owned()),
             ..TubeStatus::default()
@@ -197,10 +198,10 @@ fn printed(dir: &Path, words: &[&str]) -> (bool, Vec<u8>) {
 #[test]
 fn tubes_of_all_pages_are_one_table() {
     let expected = "\
-TUBE  READY  RESERVED  DELAYED  BURIED  WATCHING  WAIT  PAUSE  RULES  POOL  HELD
-mail  1      0         0        3       0         2 h   -      m*     -     -
-odd   0      1         0        0       0         -     -      -      -     -
-sms   0      0         0        0       0         -     -      -      -     -
+TUBE  READY  RESERVED  DELAYED  BURIED  WATCHING  WAIT  PAUSE  RULES  POOL  HELD  BYTES
+mail  1      0         0        3       0         2 h   -      m*     -     -     2048
+odd   0      1         0        0       0         -     -      -      -     -     -
+sms   0      0         0        0       0         -     -      -      -     -     -
 ";
     let member = Member::start();
     assert_eq!(member.command(&["list"]), (true, expected.to_owned()));

@@ -8,7 +8,7 @@ use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{PauseRequest, Reply, Request, TubeSort, TubesRequest};
 use beanpole_protocol::{TubePattern, parse_seconds};
 
-/// List tubes with their jobs by state, and how long the next job has waited
+/// List tubes with their jobs by state, their bytes, and how long the next job has waited
 #[derive(Debug, Args)]
 pub(super) struct List {
     /// Only tubes that match
@@ -17,7 +17,7 @@ pub(super) struct List {
 
     /// Sort order; descending except for `name`
     #[arg(long, default_value = "name", ignore_case = true,
-          value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
+          value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried", "bytes"]))]
     pub(super) sort: TubeSort,
 
     /// Maximum number of tubes to list

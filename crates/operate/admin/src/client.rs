@@ -280,7 +280,7 @@ impl<T: Transport> Client<T> {
     async fn tube_in(&self, name: &str, pools: Option<PoolView>) -> Result<TubeStatus, T::Error> {
         let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
         let found = self.pooled_tubes(request, pools).await?.tubes.pop();
-        Ok(found.unwrap_or_else(|| TubeStatus { name: name.to_owned(), ..TubeStatus::default() }))
+        Ok(found.unwrap_or_else(|| TubeStatus::empty(name.to_owned())))
     }
 
     /// The first tubes, up to a limit. `next` says that there are more.

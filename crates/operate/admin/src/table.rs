@@ -206,6 +206,21 @@ pub fn span(seconds: u64) -> String {
     }
 }
 
+/// A number of bytes in the unit that suits it, rounded down to a tenth.
+pub fn size(bytes: u64) -> String {
+    let (shift, unit) = match bytes {
+        0..1024 => (0, "B"),
+        1024..0x10_0000 => (10, "KiB"),
+        0x10_0000..0x4000_0000 => (20, "MiB"),
+        _ => (30, "GiB"),
+    };
+    let tenths = (u128::from(bytes) * 10) >> shift;
+    match tenths % 10 {
+        0 => format!("{} {unit}", tenths / 10),
+        rest => format!("{}.{rest} {unit}", tenths / 10),
+    }
+}
+
 fn mebibytes(bytes: u64) -> String {
     format!("{:.1}", bytes as f64 / f64::from(1 << 20))
 }

@@ -77,21 +77,7 @@ pub(super) fn throughput(tube: &TubeStatus) -> String {
 
 /// A number of bytes in the unit that suits it.
 pub(super) fn bytes(bytes: impl Number) -> String {
-    let bytes = bytes.whole();
-    match bytes {
-        0..1024 => format!("{bytes} B"),
-        1024..0x10_0000 => format!("{} KiB", tenths(bytes, 1 << 10)),
-        0x10_0000..0x4000_0000 => format!("{} MiB", tenths(bytes, 1 << 20)),
-        _ => format!("{} GiB", tenths(bytes, 1 << 30)),
-    }
-}
-
-fn tenths(number: u64, unit: u64) -> String {
-    let tenths = u128::from(number) * 10 / u128::from(unit);
-    match tenths % 10 {
-        0 => format!("{}", tenths / 10),
-        rest => format!("{}.{rest}", tenths / 10),
-    }
+    table::size(bytes.whole())
 }
 
 /// A number that may be unknown.

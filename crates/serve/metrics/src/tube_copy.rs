@@ -29,6 +29,8 @@ pub struct TubeFigures {
     pub delayed: u64,
     /// As above.
     pub buried: u64,
+    /// The total length of the jobs' bodies, if it is known.
+    pub bytes: Option<u64>,
     /// Jobs put into it since it exists.
     pub created: u64,
     /// Jobs deleted from it since it exists.
@@ -77,6 +79,7 @@ impl TubeFigures {
         self.reserved += other.reserved;
         self.delayed += other.delayed;
         self.buried += other.buried;
+        self.bytes = other.bytes.map(|bytes| bytes.saturating_add(self.bytes.unwrap_or(0)));
         self.created += other.created;
         self.deletes += other.deletes;
         self.using += other.using;

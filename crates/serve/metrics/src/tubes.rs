@@ -184,6 +184,12 @@ impl<'a> Shown<'a> {
                 self.left_out,
             ),
             self.jobs(),
+            Family::gauges(
+                "tube_bytes",
+                "Total size of the bodies of the tube's jobs.",
+                "tube",
+                self.tubes.iter().filter_map(|(name, it)| Some((name.clone(), it.bytes?))),
+            ),
             self.holds(),
             self.missed_runs(),
             self.gauges("tube_using", "Connections that use the tube.", |it| it.using),

@@ -13,11 +13,12 @@ use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{PoolView, TubeSort, TubeStatus, TubesPage, TubesRequest};
 
-const SORTS: [(&str, TubeSort); 4] = [
+const SORTS: [(&str, TubeSort); 5] = [
     ("name", TubeSort::Name),
     ("wait", TubeSort::Wait),
     ("ready", TubeSort::Ready),
     ("buried", TubeSort::Buried),
+    ("bytes", TubeSort::Bytes),
 ];
 
 /// How many tubes of a pool are shown outside their own list.

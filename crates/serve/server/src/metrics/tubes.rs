@@ -52,6 +52,7 @@ fn figures(tube: &TubeStats, server: &ServerContext) -> TubeFigures {
         reserved: tube.current_jobs_reserved,
         delayed: tube.current_jobs_delayed,
         buried: tube.current_jobs_buried,
+        bytes: tube.bytes,
         created: tube.total_jobs,
         deletes: tube.cmd_delete,
         using: tube.current_using + unopened,

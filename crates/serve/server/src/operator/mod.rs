@@ -152,10 +152,12 @@ impl Operator {
             Request::ConsoleLink { users } => self.console_link(users),
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Rotation(request) => self.rotation(request).await?,
-            Request::Status => self.status().await,
+            Request::Status => self.status(visible).await,
             Request::Problems => {
                 tokio::join!(self.next_start.check_now(), self.member.examine_all());
-                Reply::Problems { problems: self.problems_in(&self.member.known_findings()) }
+                let mut problems = self.problems_in(&self.member.known_findings());
+                self.name_largest_tube(&mut problems, visible).await;
+                Reply::Problems { problems }
             }
             Request::Findings => {
                 self.next_start.check_now().await;

@@ -97,6 +97,7 @@ impl TubeRow {
             TubeSort::Wait => self.waits_since.map_or(0, |since| u64::MAX - since.0),
             TubeSort::Ready => self.stats.current_jobs_ready,
             TubeSort::Buried => self.stats.current_jobs_buried,
+            TubeSort::Bytes => self.stats.bytes.unwrap_or(0),
         }
     }
 
@@ -124,6 +125,7 @@ impl TubeRow {
             reserved: stats.current_jobs_reserved,
             delayed: stats.current_jobs_delayed,
             buried: stats.current_jobs_buried,
+            bytes: stats.bytes,
             created: stats.total_jobs,
             deleted: stats.cmd_delete,
             using: stats.current_using,

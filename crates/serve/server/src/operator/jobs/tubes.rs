@@ -115,7 +115,7 @@ impl Operator {
         let name = listing.pattern.name().filter(|name| listing.visible.has(name.as_str()))?;
         let now = self.member.now();
         let activity = self.member.tube_times(|times| times.of_tube(&name, now))?;
-        Some(TubeStatus { name: name.into(), activity: Some(activity), ..TubeStatus::default() })
+        Some(TubeStatus { activity: Some(activity), ..TubeStatus::empty(name.into()) })
     }
 
     /// Calls `each` for at most `most` tubes that match, by name, behind one of them. Clients are served between

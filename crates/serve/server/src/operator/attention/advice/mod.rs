@@ -18,6 +18,7 @@ use crate::operator::access::credentials::FLEET_ENTRIES_MAX;
 use crate::operator::jobs::backlog::failed_jobs;
 use crate::operator::notes::{BACKED_UP, BACKUPS_BEGAN, ROTATED};
 use crate::operator::state::Operator;
+use crate::operator::visible::Visible;
 use beanpole_protocol::admin::{
     AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING,
     ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
@@ -45,11 +46,12 @@ const START_PAUSE: Duration = Duration::from_millis(250);
 
 impl Operator {
     /// The cluster's status, with the problems and the advice that this member knows of.
-    pub(in crate::operator) async fn status(&self) -> Reply {
+    pub(in crate::operator) async fn status(&self, visible: &Visible) -> Reply {
         let mut reply = self.member.administer(Request::Status).await;
         if let Reply::Status(status) = &mut reply {
             status.setup = Some(self.setup);
             self.add_problems_and_advice(status);
+            self.name_largest_tube(status.problems.get_or_insert_default(), visible).await;
         }
         reply
     }
@@ -94,7 +96,7 @@ impl Operator {
         match request {
             SetupRequest::FinishUpgrade => self.member.administer(Request::Setup(request)).await,
             SetupRequest::Dismiss { kind, is_undone } => self.dismiss(&kind, is_undone).await,
-            SetupRequest::Members => match self.status().await {
+            SetupRequest::Members => match self.status(&Visible::Only(Vec::new())).await {
                 Reply::Status(ClusterStatus { leader, members, setup, .. }) => {
                     Reply::Status(ClusterStatus {
                         leader,
