@@ -11,11 +11,10 @@ use std::sync::OnceLock;
 use beanpole_admin::RequestError;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
-use beanpole_system::disk::{is_full, is_shortage};
+use beanpole_system::disk::may_pass;
 use beanpole_system::shell::with_connection;
 use beanpole_system::stderr;
 use beanpole_tools::backup::{BackupError, Outcome};
-use rustix::io::Errno;
 
 /// beanstalkd's exit code for a bad flag.
 pub(super) const EXIT_USAGE: u8 = 5;
@@ -43,7 +42,7 @@ pub(super) fn end(status: u8, error: impl Display) -> ExitCode {
 
 /// Prints an error, and returns [`EXIT_USAGE`].
 pub(super) fn usage(error: impl Display) -> ExitCode {
-    end(if is_disk_failure(&error) { EXIT_FAILED } else { EXIT_USAGE }, error)
+    end(if names_passing_error(&error) { EXIT_FAILED } else { EXIT_USAGE }, error)
 }
 
 /// Prints an error, and returns [`EXIT_FAILED`].
@@ -138,14 +137,16 @@ pub(super) fn keep_files_private() {
 /// The status for an error in the data directory. The units give up after [`EXIT_DATA_DIR`], so a cause that can pass
 /// by itself gets another one.
 pub(super) fn data_dir_status(error: &(dyn Error + 'static)) -> u8 {
-    let may_pass = std::iter::successors(Some(error), |&error| error.source())
-        .filter_map(|error| error.downcast_ref::<io::Error>())
-        .any(|it| is_full(it) || is_shortage(it) || Errno::from_io_error(it) == Some(Errno::IO));
-    if may_pass || is_disk_failure(&error) { EXIT_FAILED } else { EXIT_DATA_DIR }
+    let has_passing_cause = std::iter::successors(Some(error), |&error| error.source())
+        .any(|error| error.downcast_ref::<io::Error>().is_some_and(may_pass));
+    if has_passing_cause || names_passing_error(&error) { EXIT_FAILED } else { EXIT_DATA_DIR }
 }
 
-/// Whether a file could not be read or written because its disk has failed, so that the units should try again. The
-/// errors about settings and keys keep their cause only as text.
-fn is_disk_failure(error: &impl Display) -> bool {
-    error.to_string().contains(&io::Error::from(Errno::IO).to_string())
+/// Whether the cause of `error` [may pass](may_pass), so that the units should try again. The errors about settings and keys
+/// keep their cause only as text.
+fn names_passing_error(error: &impl Display) -> bool {
+    let code = |rest: &str| rest.split_once(')')?.0.parse().ok();
+    let text = error.to_string();
+    let mut codes = text.split("(os error ").skip(1).filter_map(code);
+    codes.any(|code| may_pass(&io::Error::from_raw_os_error(code)))
 }

@@ -12,7 +12,7 @@ use clap::Args;
 use super::connection::{
     ClientCertificate, HEADING, LocalArguments, RemoteArguments, read_server, tls_address,
 };
-use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
+use super::exit::{EXIT_DATA_DIR, Step, data_dir_status, end, failed, keep_files_private, usage};
 use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{JOB_SIZE_MAX_LIMIT, path_parser, read_dialled};
 use beanpole_migration::import::Order;
@@ -104,8 +104,10 @@ impl Arguments {
             None => (None, None),
         };
         let dir = self.data_dir.as_deref().filter(|_| !self.dry_run);
-        let host =
-            dir.map(HostLock::of_new_directory).transpose().map_err(|it| end(EXIT_DATA_DIR, it))?;
+        let host = dir
+            .map(HostLock::of_new_directory)
+            .transpose()
+            .map_err(|it| end(data_dir_status(&it), it))?;
         let order = Order {
             from: &self.from,
             data_dir: self.data_dir.as_deref(),

@@ -15,7 +15,9 @@ use beanpole_protocol::DurationError;
 
 use super::default_target::mark_server;
 use super::error::UsageError;
-use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
+use super::exit::{
+    EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, data_dir_status, end, failed, print, say, usage,
+};
 use super::{demo, help};
 use crate::server::{self, Reexec, RunError};
 use crate::{activation, logging};
@@ -204,8 +206,9 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
             )));
         }
         let dir = default_data_dir(address).map_err(usage)?;
-        create_dir(&dir)
-            .map_err(|error| end(EXIT_DATA_DIR, format!("{error}. Pass -b DIR, or --in-memory")))?;
+        create_dir(&dir).map_err(|error| {
+            end(data_dir_status(&error), format!("{error}. Pass -b DIR, or --in-memory"))
+        })?;
         tracing::info!(target: "beanpole", "the jobs are stored in {}", dir.display());
         server.data_dir = Some(dir);
     }

@@ -13,6 +13,7 @@ use beanpole_config::Config;
 use beanpole_console::Console;
 use beanpole_server::{Address, BindError, Machine, Server, ServerBuilder, ServerError, Settings};
 use beanpole_system::clock::Clock;
+use beanpole_system::disk::may_pass;
 use beanpole_system::task;
 
 /// Descriptors for the runtime of the metrics port, its listener and its connections.
@@ -129,7 +130,14 @@ fn can_bind_again(config: &Config, listen: Option<&Address>, user: Uid) -> bool 
 }
 
 fn find_user(name: &str) -> Result<User, RunError> {
-    User::from_name(name).ok().flatten().ok_or_else(|| RunError::NoSuchUser(name.to_owned()))
+    match User::from_name(name).map_err(std::io::Error::from) {
+        Ok(Some(user)) => Ok(user),
+        // The units give up after an unknown user, but a directory service can return.
+        Err(error) if may_pass(&error) => {
+            Err(ServerError::cannot("look up the user")(error).into())
+        }
+        _ => Err(RunError::NoSuchUser(name.to_owned())),
+    }
 }
 
 fn drop_to(uid: Uid, gid: Gid) -> nix::Result<()> {

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use beanpole_testbed::{BadDisk, Defect};
 
-use crate::support::{Machine, Server, ServerOptions, Target, run_to_end};
+use crate::support::{Machine, Server, ServerOptions, Target, left_out, run_to_end};
 
 fn expect_retry(arguments: &[&str], data: &Path) {
     let disk = BadDisk::build().expect("there is a C compiler");
@@ -31,16 +31,48 @@ fn a_server_on_a_failing_disk_is_started_again_and_has_its_jobs() {
     server.connect().expect("peek 1", "FOUND 1 1\r\na");
 }
 
-#[test]
-fn a_declared_member_on_a_failing_disk_is_started_again() {
-    let (home, data) = (Machine::new(), tempfile::tempdir().unwrap());
+/// The command that starts a declared member without peers.
+fn declared_member(home: &Machine) -> String {
     let (declaration, secret) = (home.path("cluster.toml"), home.path("secret"));
     fs::write(&secret, "5f1c9a7e03b8d2466c0e91fa7b35d8c2e4a60917bd3f58ce21a4976d0b8e3f5a").unwrap();
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     let address = format!("127.0.0.1:{}", home.port + 90);
     fs::write(&declaration, format!("peers = [{address:?}]\nsecret_file = {secret:?}\n")).unwrap();
-    let declaration = declaration.to_str().unwrap();
-    expect_retry(&["member", "--declaration", declaration, "--address", &address], data.path());
+    format!("member --declaration {} --address {address}", declaration.display())
+}
+
+#[test]
+fn a_declared_member_on_a_failing_disk_is_started_again() {
+    let (home, data) = (Machine::new(), tempfile::tempdir().unwrap());
+    expect_retry(&Vec::from_iter(declared_member(&home).split(' ')), data.path());
+}
+
+#[test]
+fn every_kind_of_start_on_a_read_only_volume_is_tried_again() {
+    let ((mut created, mut server), mut host) = (Machine::created(""), Machine::new());
+    server.kill();
+    host.serve("-l 127.0.0.1 -p 0 -b single", "ready, listening").kill();
+    let declared = declared_member(&host);
+    host.serve(&format!("{declared} -b declared"), "ready, listening").kill();
+    let script = r#"mount -n --bind -o ro "$PWD" "$PWD" && cd "$PWD" && exec "$0" "$@""#;
+    let wrapper = ["unshare", "--mount", "--propagation", "private", "sh", "-c", script];
+    host.wrapper = wrapper.map(Into::into).to_vec();
+    created.wrapper.clone_from(&host.wrapper);
+    if host.run("--version").code != Some(0) {
+        return left_out("the file system going down, or read-only: nothing can be mounted");
+    }
+    for ended in [
+        host.run("-l 127.0.0.1 -p 0 -b single"),
+        host.run("-l 127.0.0.1 -p 0 -b new"),
+        host.run(&format!("-p {}", host.port)),
+        host.run(&format!("{declared} -b declared")),
+        host.run(&format!("{declared} -b new")),
+        created.run("--config beanpole/member/config.toml"),
+    ] {
+        // A member that cannot replace its socket exits with 111, which the units also retry.
+        let is_retried = matches!(ended.code, Some(1 | 111));
+        assert!(ended.stderr.contains("os error 30") && is_retried, "{ended:?}");
+    }
 }
 
 #[test]

@@ -214,6 +214,29 @@ pub fn is_shortage(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
+/// Whether an error can end without a change of the files or the settings, so that a later start may succeed: the disk is
+/// full, the process lacks something, or the volume has failed, has turned read-only or is out of reach.
+pub fn may_pass(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    // 74 and 117 are Linux's EBADMSG and EUCLEAN, which last until the file system is checked.
+    let of_device = [Errno::IO, Errno::ROFS, Errno::NXIO, Errno::NODEV, Errno::BUSY]
+        .into_iter()
+        .chain([74, 117].map(Errno::from_raw_os_error));
+    // Those of NFS, Ceph and FUSE, whose server is gone.
+    let of_network = [
+        Errno::STALE,
+        Errno::NOLCK,
+        Errno::NOTCONN,
+        Errno::CONNABORTED,
+        Errno::SHUTDOWN,
+        Errno::TIMEDOUT,
+        Errno::HOSTDOWN,
+        Errno::HOSTUNREACH,
+    ];
+    let is_outage = of_device.chain(of_network).any(|it| Errno::from_io_error(error) == Some(it));
+    is_outage || is_full(error) || is_shortage(error)
+}
+
 /// Creates the file `name` in `dir` with `contents`, or replaces it atomically. It is durable when
 /// this returns. Larger files are written by [`DraftFile`](crate::draft::DraftFile).
 ///

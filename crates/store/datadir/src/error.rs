@@ -4,13 +4,10 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use beanpole_queue::RestoreError;
-use beanpole_system::disk::is_shortage;
+use beanpole_system::disk::may_pass;
 use beanpole_wal::error::{Fault, Part, StorageError};
 
 use crate::codec::DecodeError;
-
-/// Linux's code for a failure of the device.
-const EIO: i32 = 5;
 
 /// The data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -103,28 +100,13 @@ impl OpenError {
 
     /// True if the directory is at fault, so that another start would fail in the same way.
     pub fn is_about_the_directory(&self) -> bool {
-        !self.is_for_room() && !self.is_for_resources() && !self.is_disk_outage()
-    }
-
-    /// True if the disk fails as a whole, as a detached network volume does, so that a later start may succeed.
-    fn is_disk_outage(&self) -> bool {
-        let Self::Storage(StorageError { part, fault: Fault::Io { action, source }, .. }) = self
-        else {
-            return false;
-        };
-        // The lock and the identity come first, so the disk works if only a later file cannot be read.
-        let is_one_unreadable_file = *part != Part::Directory && matches!(*action, "open" | "read");
-        source.raw_os_error() == Some(EIO) && !is_one_unreadable_file
-    }
-
-    /// True if the process lacks threads, descriptors or memory: the directory is fine, and a later start may succeed.
-    fn is_for_resources(&self) -> bool {
         match self {
-            Self::Thread(_) => true,
-            Self::Storage(StorageError { fault: Fault::Io { source, .. }, .. }) => {
-                is_shortage(source)
+            Self::Thread(_) | Self::Storage(StorageError { fault: Fault::NoWriter, .. }) => false,
+            Self::Storage(error @ StorageError { part, fault: Fault::Io { source, .. }, .. }) => {
+                // The lock and the identity come first, so the disk works if only a later file cannot be read.
+                !may_pass(source) || (*part != Part::Directory && error.is_loss())
             }
-            _ => false,
+            _ => !self.is_for_room(),
         }
     }
 
@@ -132,5 +114,33 @@ impl OpenError {
     pub fn is_for_room(&self) -> bool {
         let Self::Storage(error) = self else { return false };
         error.is_full() || matches!(error.fault, Fault::Full { .. } | Fault::NoRoom { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_gives_up_only_for_an_error_that_cannot_pass() {
+        let cases = [
+            ("EROFS", 30, Part::Directory, "open", false),
+            ("EROFS", 30, Part::Log, "open", false),
+            ("ESTALE", 116, Part::Run, "read", false),
+            ("ENOTCONN", 107, Part::Directory, "list", false),
+            ("EUCLEAN", 117, Part::Directory, "open", false),
+            ("ENOSPC", 28, Part::Log, "write", false),
+            ("EMFILE", 24, Part::Checkpoint, "open", false),
+            ("EIO", 5, Part::Directory, "read", false),
+            ("EIO", 5, Part::Log, "sync", false),
+            ("EIO", 5, Part::Log, "read", true),
+            ("EACCES", 13, Part::Directory, "open", true),
+            ("ENOTDIR", 20, Part::Directory, "create", true),
+        ];
+        for (name, code, part, action, is_final) in cases {
+            let source = std::io::Error::from_raw_os_error(code);
+            let error = OpenError::from(part.fault("/data", Fault::Io { action, source }));
+            assert_eq!(error.is_about_the_directory(), is_final, "{name} at {action} of {part:?}");
+        }
     }
 }
