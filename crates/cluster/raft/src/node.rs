@@ -359,7 +359,7 @@ impl Node {
     ) -> Self {
         let (replica, outbox) = (Arc::clone(&cluster.replica), Arc::clone(&cluster.outbox));
         let reading = reads.run(cluster.read_index(), outbox, replica);
-        let log = ReplicatedLog { raft: cluster.raft.clone(), log: cluster.log.clone() };
+        let upkeep = ReplicatedLog::keep(cluster.raft.clone(), cluster.log.clone(), upkeep);
         let dead_after = cluster.timing.dead_after.as_millis();
         let (member, leader) = (Arc::clone(&cluster), Arc::clone(&cluster));
         let proposer = Proposer {
@@ -378,7 +378,7 @@ impl Node {
         let mut tasks = cluster.run(port);
         tasks.push(task::spawn(reading));
         tasks.push(task::spawn(note_long_life(Arc::clone(&cluster))));
-        tasks.push(task::spawn(upkeep.run(log)));
+        tasks.push(task::spawn(upkeep));
         Self { cluster, proposer: task::spawn(proposer.run()), tasks }
     }
 

@@ -1,16 +1,40 @@
 //! Gives the upkeep of the store access to openraft's log.
 
+use std::time::Duration;
+
 use openraft::Raft;
+use openraft::errors::Fatal;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::log_store::LogStore;
 use super::state_machine::StateMachine;
 use super::types::{TypeConfig, leading};
-use beanpole_datadir::Host;
+use beanpole_datadir::{Host, Upkeep};
+
+/// How often a purge is tried again while openraft does not accept the checkpoint that covers it.
+const PURGE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The log for the upkeep of the store.
 pub(super) struct ReplicatedLog {
-    pub(super) raft: Raft<TypeConfig, StateMachine>,
-    pub(super) log: LogStore,
+    raft: Raft<TypeConfig, StateMachine>,
+    log: LogStore,
+    /// The last entry that the upkeep has asked to purge.
+    purge: watch::Sender<u64>,
+}
+
+impl ReplicatedLog {
+    /// Runs `upkeep` for as long as it is polled.
+    pub(super) async fn keep(raft: Raft<TypeConfig, StateMachine>, log: LogStore, upkeep: Upkeep) {
+        let (purge, wanted) = watch::channel(0);
+        let host = Self { raft: raft.clone(), log, purge };
+        let purging = async {
+            if let Err(fatal) = complete_purges(&raft, wanted).await {
+                tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
+            }
+        };
+        tokio::join!(upkeep.run(host), purging);
+    }
 }
 
 impl Host for ReplicatedLog {
@@ -39,16 +63,34 @@ impl Host for ReplicatedLog {
         if let Err(fatal) = self.raft.trigger().snapshot().await {
             tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
         }
-        // openraft purges only what the snapshot covers, and waits for it.
         if let Some(index) = purge {
             self.purge(index).await;
         }
     }
 
-    /// May be called again for the same `index`: openraft ignores that.
+    /// Returns at once. [`complete_purges`] does the work.
     async fn purge(&self, index: u64) {
-        if let Err(fatal) = self.raft.trigger().purge_log(index).await {
-            tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
+        self.purge.send_modify(|wanted| *wanted = index.max(*wanted));
+    }
+}
+
+/// openraft lowers a purge to the last snapshot that it knows, and forgets the rest. It learns of a checkpoint a moment after
+/// it is told, or, after a [replay](StateMachine::replay), only once a leader has confirmed those entries.
+async fn complete_purges(
+    raft: &Raft<TypeConfig, StateMachine>,
+    mut wanted: watch::Receiver<u64>,
+) -> Result<(), Fatal<TypeConfig>> {
+    let mut snapshot = raft.watch_snapshot_progress();
+    while wanted.changed().await.is_ok() {
+        loop {
+            let (index, known) = (*wanted.borrow_and_update(), snapshot.get());
+            raft.trigger().purge_log(index).await?;
+            if known.is_some_and(|it| it.index >= index) {
+                break;
+            }
+            raft.trigger().snapshot().await?;
+            drop(timeout(PURGE_INTERVAL, snapshot.changed()).await);
         }
     }
+    Ok(())
 }

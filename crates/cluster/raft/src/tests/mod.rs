@@ -33,6 +33,7 @@ mod clock;
 mod damage;
 mod golden;
 mod log_store;
+mod purging;
 mod reads;
 mod released;
 mod restart;
