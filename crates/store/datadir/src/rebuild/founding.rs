@@ -16,7 +16,7 @@ use beanpole_system::random;
 use beanpole_system::worker::receive;
 use beanpole_wal::Owner;
 use beanpole_wal::background::{Background, BackgroundHandle, BackgroundOptions, Pace};
-use beanpole_wal::checkpoint::{CheckpointHead, CheckpointWriter, Checkpoints};
+use beanpole_wal::checkpoint::{CheckpointHead, CheckpointInfo, CheckpointWriter, Checkpoints};
 use beanpole_wal::error::{Fault, Part, StorageError};
 use beanpole_wal::founding::Founding;
 use beanpole_wal::wal::{EntryId, Wal, WalOptions};
@@ -30,6 +30,12 @@ use crate::open::FIRST_MEMBER;
 /// The entry that the first checkpoint stands for. There is none like it in any log.
 const FIRST_ENTRY: EntryId = EntryId { term: 1, member: FIRST_MEMBER, index: 1 };
 
+/// The free space that the first start needs for its log and its next checkpoints, beside that for the run files, bytes.
+const WORKING_BYTES: u64 = 32 << 20;
+
+/// How much more space a job may take in a run file than in a checkpoint, bytes: its place, its body's, and its id's.
+const RUN_OVERHEAD_BYTES: u64 = 64;
+
 /// The id of a new cluster, and its first member.
 pub fn first_member() -> Owner {
     let cluster = u128::from(random::number()) << 64 | u128::from(random::number());
@@ -41,7 +47,7 @@ pub fn first_member() -> Owner {
 ///
 /// # Errors
 ///
-/// An error of the disk, or that of a record. Nothing is left in the directory then.
+/// An error of the disk, that of a record, or too little space to finish the jobs. Nothing is left in the directory then.
 pub fn found<E: From<OpenError>>(
     founding: Founding,
     clock: &Arc<dyn Clock>,
@@ -57,7 +63,8 @@ pub fn found<E: From<OpenError>>(
     background.handle().set_pace(Pace::Hurried);
     let checkpoints =
         Checkpoints::open(Arc::clone(&disk), &dir.join("checkpoints"), background.handle(), None);
-    write_checkpoint(&checkpoints.map_err(OpenError::from)?, owner.cluster, records)?;
+    let written = write_checkpoint(&checkpoints.map_err(OpenError::from)?, owner.cluster, records)?;
+    require_space(&*disk, &dir, &written).map_err(OpenError::from)?;
     let lock = Some(founding.lock());
     let options = WalOptions { may_create: true, lock, ..WalOptions::new(owner, now) };
     begin_log(disk, &dir, options, background.handle(), note).map_err(OpenError::from)?;
@@ -69,7 +76,7 @@ fn write_checkpoint<E: From<OpenError>>(
     checkpoints: &Checkpoints,
     cluster: u128,
     records: impl Iterator<Item = Result<Record, E>>,
-) -> Result<(), E> {
+) -> Result<CheckpointInfo, E> {
     let membership = Membership {
         at: Some(FIRST_ENTRY),
         voters: vec![BTreeSet::from([FIRST_MEMBER])],
@@ -89,8 +96,22 @@ fn write_checkpoint<E: From<OpenError>>(
     let (made, is_made) = channel();
     writer.finish(Box::new(move |result| drop(made.send(result))));
     let result = receive(&is_made).expect("a checkpoint that is not finished is told of too");
-    result.map_err(OpenError::from)?;
-    Ok(())
+    Ok(result.map_err(OpenError::from)?)
+}
+
+/// The first start may have any memory budget, so it may write all jobs to run files before it can remove the checkpoint.
+/// An allocation would prove no more, because those files need its space.
+fn require_space(
+    disk: &dyn Disk,
+    dir: &Path,
+    written: &CheckpointInfo,
+) -> Result<(), StorageError> {
+    let spare_bytes = written.file_bytes + written.records * RUN_OVERHEAD_BYTES + WORKING_BYTES;
+    match disk.free_bytes(dir) {
+        Ok(free) if free < spare_bytes => Err(Part::Directory
+            .fault(dir, Fault::Full { needed_bytes: written.file_bytes + spare_bytes })),
+        _ => Ok(()),
+    }
 }
 
 fn push(writer: &mut CheckpointWriter, record: &[u8], has_room: &Receiver<()>) {

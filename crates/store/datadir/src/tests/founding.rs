@@ -82,3 +82,14 @@ fn records_that_contradict_each_other_are_refused_by_the_first_start() {
     let refused = Store::open(options(&disk, None, NO_CHECKPOINTS)).err().unwrap();
     assert!(matches!(refused, OpenError::Restore { .. }), "{refused}");
 }
+
+#[test]
+fn a_directory_that_its_first_start_could_fill_is_refused_and_removed() {
+    let disk = SimDisk::new();
+    disk.set_capacity(Some(32 << 20));
+    let refused = found_with(&disk, JOBS).unwrap_err();
+    assert!(refused.is_for_room(), "{refused}");
+    assert_eq!(disk.list(data()).unwrap(), ["lock"]);
+    disk.set_capacity(Some(34 << 20));
+    found_with(&disk, JOBS).unwrap();
+}
