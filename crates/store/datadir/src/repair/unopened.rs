@@ -2,12 +2,14 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::download::Download;
 use crate::checkpoint::restore::{read_runs, verify_queue};
+use crate::checkpoint::snapshot::align_log;
 use crate::codec::{self, SnapshotMeta};
 use crate::damage::{Damage, DataFile, DataFiles};
 use crate::error::OpenError;
@@ -16,9 +18,10 @@ use crate::rebuild::backup::open_runs;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::chain::Chain;
 use beanpole_system::simulated::reached;
+use beanpole_system::worker::receive;
 use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::CheckpointReader;
-use beanpole_wal::error::{Context, Part, StorageError};
+use beanpole_wal::error::{Context, Fault, Part, StorageError};
 use beanpole_wal::identity::{self, DataDirectory};
 use beanpole_wal::wal::{self, EntryId, Wal, WalOptions};
 use beanpole_wal::{Now, Owner};
@@ -147,6 +150,35 @@ impl Unopened {
         self.damage.forget(|_| true);
         tracing::warn!(target: "beanpole", "rebuilding the data files from this member's own log");
         Ok(true)
+    }
+
+    /// Removes the checkpoints, the run files and the entries of a member that has marked them as outdated. Returns true if
+    /// it needs a download. It keeps its vote, and cannot start without a checkpoint that covers the removed entries. After a
+    /// crash, the next start does the rest.
+    ///
+    /// # Errors
+    ///
+    /// The log is damaged, or an error of the disk.
+    pub fn make_way(&self) -> Result<bool, OpenError> {
+        let files = &self.damage.files;
+        let Some(SnapshotMeta { applied, membership }) = files.outdating_snapshot() else {
+            return Ok(false);
+        };
+        if self.check_log()?.end < applied.index {
+            let mut peers = Vec::from_iter(membership.addresses);
+            peers.retain(|(id, _)| *id != files.owner.member);
+            // The leader's next snapshot then needs only its new run files.
+            peers.sort_by_key(|(id, _)| *id != applied.member);
+            self.damage.set_peers(peers);
+            for folder in ["runs", "checkpoints"] {
+                files.clear(&files.dir.join(folder), |_| false)?;
+            }
+        }
+        if !files.list("checkpoints")?.is_empty() {
+            files.forget_outdated();
+            return Ok(false);
+        }
+        self.purge_log(applied).map(|()| true)
     }
 
     /// Prepares the download of a copy.
@@ -296,6 +328,31 @@ impl Unopened {
             }
             _ => CheckedLog { index_min, end, purged, is_whole: purged.is_none() && last > 0 },
         })
+    }
+
+    /// Durably lets the log continue after a committed entry that it lacks.
+    fn purge_log(&self, committed: EntryId) -> Result<(), OpenError> {
+        let (files, (options, background)) = (&self.damage.files, self.log_options()?);
+        let (dir, (done, ended)) = (files.dir.join("wal"), channel());
+        let failed = done.clone();
+        let fatal = Arc::new(move |error| drop(failed.send(Err(error))));
+        let (wal, mut recovered) =
+            Wal::open(Arc::clone(&files.disk), &dir, options, background.handle(), fatal)?;
+        align_log(&wal, &mut recovered, committed)?;
+        // Only the second sync comes after `hard` has ceased to name the purged segments.
+        for done in [done.clone(), done] {
+            wal.sync(Box::new(move || drop(done.send(Ok(())))));
+            receive(&ended).unwrap_or_else(|_| Err(Part::Log.fault(&dir, Fault::NoWriter)))?;
+        }
+        let oldest = wal.state().oldest_segment;
+        drop((wal, background));
+        // The log would keep them for reuse, or remove them later.
+        let is_needed = |name: &str| match name.split_once('-') {
+            Some(("log", number)) => !number.parse().is_ok_and(|it: u64| it < oldest),
+            Some(("spare" | "blank", _)) => false,
+            _ => true,
+        };
+        Ok(files.clear(&dir, is_needed)?)
     }
 
     /// The planted bug.

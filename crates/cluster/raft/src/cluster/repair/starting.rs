@@ -73,6 +73,8 @@ impl Starting<'_> {
     ) -> Result<(Store, Upkeep), OpenError> {
         if let Some(directory) = Unopened::lock(options)? {
             self.resume(&directory).await?;
+            // A copy that is not installed counts as damage, so `REPAIRS_MAX` ends this loop.
+            while directory.make_way()? && self.repair(&directory, REPAIR_WAIT_MAX).await? {}
         }
         let open = || Store::open_with(options.clone(), Some(Arc::clone(&restart)));
         for _ in 0..REPAIRS_MAX {
@@ -143,8 +145,11 @@ impl Starting<'_> {
     ) -> bool {
         let (damage, member) = (directory.damage(), directory.owner().member);
         let report = |obstacle: Option<&Obstacle>| {
-            self.problems
-                .send_replace(repair_state::problems(member, self.setup, damage, obstacle));
+            let mut problems = repair_state::problems(member, self.setup, damage, obstacle);
+            if damage.is_outdated() {
+                problems.push(repair_state::outdated(member, self.setup, obstacle));
+            }
+            self.problems.send_replace(problems);
         };
         report(None);
         let (deadline, mut logged) = (since_boot() + wait_max, None);

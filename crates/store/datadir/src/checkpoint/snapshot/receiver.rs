@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_system::clock::since_boot;
 use bytes::Bytes;
 
 use super::loading::ReceiverContext;
 use super::messages::{self, Answer, Chunk, Offer, Request};
-use super::refusal::{Refusal, make_room};
+use super::refusal::{ROOM_LEFT_BYTES, Refusal, make_room};
 use super::transfer::{Remaining, Transfer};
 use crate::codec::{self, SnapshotMeta, Vote};
 use crate::cold::Evictor;
@@ -19,8 +20,11 @@ use crate::loaded_snapshot::LoadedSnapshot;
 use crate::state::SharedState;
 use beanpole_cold::{RunId, RunUid};
 use beanpole_system::chain::Chain;
-use beanpole_system::task;
+use beanpole_system::{offload, task};
 use beanpole_wal::checkpoint::{FILE_BYTES_MIN, Incoming, META_BYTES_MAX};
+
+/// How long snapshots are refused for lack of space before the own files make way. The leader may have a smaller one by then.
+const SHORTAGE_MAX: Duration = Duration::from_secs(10);
 
 /// Answers the senders of snapshots. A member has one receiver for all links.
 pub struct Receiver {
@@ -31,6 +35,10 @@ pub struct Receiver {
     current: Option<Transfer>,
     /// The run files of the last transfer that were received and verified.
     verified: BTreeSet<RunId>,
+    /// The last snapshot that was offered.
+    offered: Option<SnapshotMeta>,
+    /// The boot time since which no snapshot has fit.
+    short_since: Duration,
 }
 
 /// What the caller has to do for a request.
@@ -55,7 +63,8 @@ pub struct Received {
 impl Receiver {
     /// A receiver of snapshots that are to replace `state`.
     pub(crate) fn new(context: ReceiverContext, state: Arc<SharedState>) -> Self {
-        Self { context, state, accepted: 0, current: None, verified: BTreeSet::new() }
+        let (verified, short_since) = (BTreeSet::new(), Duration::ZERO);
+        Self { context, state, accepted: 0, current: None, verified, offered: None, short_since }
     }
 
     /// Handles a request. Returns within about a second unless the disk hangs. If the future is
@@ -69,19 +78,43 @@ impl Receiver {
             Ok(Request::RunChunk { run, chunk }) => self.chunk(Some(RunUid(run)), chunk).await,
             Err(error) => Err(error.into()),
         };
-        response.unwrap_or_else(|refusal| {
-            tracing::warn!("rejected a snapshot: {}", Chain(&refusal));
-            if matches!(refusal, Refusal::NoRoom { .. }) {
-                let applied = self.state.lock().applied;
-                *self.state.snapshot_shortage.lock() = Some((refusal.to_string(), applied));
+        let refusal = match response {
+            Ok(response) => return response,
+            Err(refusal) => refusal,
+        };
+        tracing::warn!("rejected a snapshot: {}", Chain(&refusal));
+        if let Refusal::NoRoom { needed, free } = refusal {
+            if self.state.snapshot_shortage().is_none() {
+                self.short_since = since_boot();
             }
-            Response::Answer(messages::refused(&Chain(&refusal)))
-        })
+            let applied = self.state.lock().applied;
+            *self.state.snapshot_shortage.lock() = Some((refusal.to_string(), applied));
+            if since_boot() >= self.short_since + SHORTAGE_MAX {
+                self.short_since = since_boot();
+                self.make_way(needed.saturating_add(ROOM_LEFT_BYTES).saturating_sub(free)).await;
+            }
+        }
+        Response::Answer(messages::refused(&Chain(&refusal)))
+    }
+
+    /// Restarts this member without its outdated files, if they have the bytes that the offered snapshot lacks.
+    async fn make_way(&mut self, lacking_bytes: u64) {
+        let log_end = self.context.wal.upgrade().map_or(u64::MAX, |it| it.state().next_index);
+        let snapshot = self.offered.take().filter(|it| it.applied.index >= log_end);
+        let Some((snapshot, damage)) = snapshot.zip(self.context.cold.damage().cloned()) else {
+            return;
+        };
+        let mark = move || damage.mark_outdated(&snapshot, lacking_bytes);
+        if let Some(restart) = offload::blocking(mark).await {
+            tracing::warn!(target: "beanpole", "the snapshot does not fit beside this member's outdated files: restarting to replace them");
+            restart.restart();
+        }
     }
 
     async fn offer(&mut self, offer: Offer) -> Result<Response, Refusal> {
         let meta = self.check_offer(&offer)?;
         let is_needed = self.has_news(&meta)?;
+        self.offered = Some(meta.clone());
         let number = self.accepted + 1;
         let bytes = match &mut self.current {
             Some(current) if current.offer == offer && is_needed => {

@@ -8,7 +8,7 @@ use beanpole_wal::error::StorageError;
 use beanpole_wal::wal::EntryId;
 
 /// The space on the disk that a transfer leaves free, bytes.
-const ROOM_LEFT_BYTES: u64 = 16 << 20;
+pub(super) const ROOM_LEFT_BYTES: u64 = 16 << 20;
 
 /// Makes room for `needed` more bytes of a snapshot, or refuses it. A snapshot is this member's next checkpoint, so it may
 /// use the reserve for that. Blocks.
