@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::Arc;
 use std::task::Poll;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -40,6 +41,14 @@ pub(crate) fn is_ignored(kind: SignalKind) -> bool {
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     mask.is_some_and(|mask| (mask >> (kind.as_raw_value() - 1)) & 1 == 1)
+}
+
+/// Lets the process wait for its children. If it has inherited SIGCHLD as ignored, the kernel discards their exit status.
+pub(crate) fn keep_exit_statuses() {
+    if is_ignored(SignalKind::child()) {
+        // Any handler ends that. If there can be none, each wait reports its own error.
+        drop(signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()));
+    }
 }
 
 /// Handles SIGTERM, SIGINT and SIGQUIT from now on. The images of PHP-FPM and nginx stop their containers with SIGQUIT.

@@ -57,6 +57,12 @@ impl CommandDecoder {
         Self { job_size_max, state: State::start(), is_first: true }
     }
 
+    /// The longest body that it accepts, bytes.
+    #[must_use]
+    pub fn job_size_max(&self) -> u32 {
+        self.job_size_max
+    }
+
     /// Changes the limit for the puts whose line has not been read yet.
     pub fn set_job_size_max(&mut self, job_size_max: u32) {
         self.job_size_max = job_size_max;
@@ -106,6 +112,16 @@ impl CommandDecoder {
     pub fn held_bytes(&self) -> usize {
         match &self.state {
             State::Body(_, body) => body.held_bytes(),
+            _ => 0,
+        }
+    }
+
+    /// How much input the body that is arriving still needs, with its CR LF, bytes; 0 if none is arriving. What is
+    /// in the input buffer counts too.
+    #[must_use]
+    pub fn missing_bytes(&self) -> usize {
+        match &self.state {
+            State::Body(_, body) => body.missing_bytes() + CRLF.len(),
             _ => 0,
         }
     }

@@ -92,6 +92,7 @@ enum Command {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
+    crate::signals::keep_exit_statuses();
     let ended = invoke().and_then(|()| finish_output());
     stderr::finish();
     ended.err().unwrap_or(ExitCode::SUCCESS)

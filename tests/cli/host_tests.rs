@@ -35,14 +35,17 @@ fn the_limit_of_an_invisible_parent_group_counts() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let proc = dir.path().display();
     fs::create_dir(dir.path().join("self")).expect("the directory is writable");
-    for (name, text) in [
-        ("meminfo", "MemTotal: 16777216 kB\n"),
-        ("self/cgroup", "3:memory:/ecs/task/7\n"),
-        ("self/mountinfo", "31 29 0:27 /ecs/task/7 /proc rw - cgroup cgroup rw,memory\n"),
-        ("memory.limit_in_bytes", "9223372036854771712\n"),
-        ("memory.stat", "cache 0\nhierarchical_memory_limit 536870912\ntotal_cache 0\n"),
+    // A host of containers has more than 1 MiB of mounts, and their names need not be UTF-8.
+    let others = b"30 29 8:1 / /mnt/caf\xe9 rw - ext4 /dev/sdb rw\n".repeat(30_000);
+    let mounts = [&others[..], b"31 29 0:27 /ecs/task/7 /proc rw - cgroup cgroup rw,memory\n"];
+    for (name, bytes) in [
+        ("meminfo", &b"MemTotal: 16777216 kB\n"[..]),
+        ("self/cgroup", b"3:memory:/ecs/task/7\n"),
+        ("self/mountinfo", &mounts.concat()),
+        ("memory.limit_in_bytes", b"9223372036854771712\n"),
+        ("memory.stat", b"cache 0\nhierarchical_memory_limit 536870912\ntotal_cache 0\n"),
     ] {
-        fs::write(dir.path().join(name), text).expect("the directory is writable");
+        fs::write(dir.path().join(name), bytes).expect("the directory is writable");
     }
     let setup = format!("mount -n --bind {proc} /proc");
     assert_eq!(budget_after(Command::new("unshare").args(["-rm", "sh"]), &setup), 307);
@@ -64,6 +67,19 @@ fn start(dir: &Path, command: &mut Command) -> Process {
         Process::logging(command.env("TZDIR", dir.join("zones")), log).expect("it starts");
     wait_for_log(|| fs::read_to_string(dir.join("log")).unwrap_or_default(), "ready, listening");
     process
+}
+
+/// Otherwise the wait for `--check-config` fails, and a repair cannot restart the member.
+#[test]
+fn a_server_does_not_inherit_that_sigchld_is_ignored() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let program = Target::Beanpole.program().expect("it was built");
+    let script = "trap '' CHLD; exec \"$0\" \"$@\"";
+    let server = start(dir.path(), Command::new("bash").args(["-c", script]).arg(program));
+    let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("it runs");
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).expect("Linux tells");
+    let ignored = u64::from_str_radix(mask.trim(), 16).expect("a mask");
+    assert_eq!((ignored >> (rustix::process::Signal::CHILD.as_raw() - 1)) & 1, 0, "{mask}");
 }
 
 #[test]

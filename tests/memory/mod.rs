@@ -3,6 +3,7 @@
 mod backlog_tests;
 mod crowd_tests;
 mod repeated_crash_tests;
+mod scarce_tests;
 
 use std::path::Path;
 

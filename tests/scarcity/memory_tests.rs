@@ -1,7 +1,7 @@
 //! The memory of a server that has few jobs.
 
 use super::process::{anonymous_bytes, peak_bytes, resident_bytes};
-use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone};
+use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone, now};
 
 /// The bodies of the jobs that exist at one time, bytes.
 const BACKLOG_BYTES: usize = 500_000;
@@ -37,6 +37,33 @@ fn an_empty_server_needs_little_memory() {
     put_and_delete(&mut server.connect(), 50_000);
     let bytes = anonymous_bytes(server.pid());
     assert!(bytes < 20 << 20, "{bytes}");
+}
+
+#[test]
+#[cfg(target_env = "gnu")]
+#[ignore = "long: .ci/run long"]
+fn the_memory_of_a_burst_is_back_within_a_minute() {
+    const JOBS: usize = 4000;
+    let _alone = alone();
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let (data, flags) = (Some(scratch.path().join("data")), vec!["--memory".into(), "2G".into()]);
+    let mut server =
+        Server::start(Target::Beanpole, ServerOptions { data, flags, ..Default::default() });
+    let mut client = server.connect();
+    for id in 1..=JOBS {
+        assert_eq!(
+            client.put("0 0 60", &[b'x'; 50_000]).expect("answered"),
+            format!("INSERTED {id}")
+        );
+    }
+    let full = anonymous_bytes(server.pid());
+    // The last job stays, and with it the end of the heap.
+    (1..JOBS).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    let began = now();
+    while anonymous_bytes(server.pid()) > full / 4 {
+        assert!((now() - began).as_secs() < 60, "{} of {full}", anonymous_bytes(server.pid()));
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
 }
 
 /// Without a data directory, the log is in memory.

@@ -444,7 +444,9 @@ fn a_body_on_its_way_can_be_refused_and_frees_its_memory() {
             let whole = format!("{}\r\nstats\r\n", "b".repeat(size));
             input.extend_from_slice(&whole.as_bytes()[..arrived]);
             assert_eq!(decoder.next_request(&mut input), None, "{size} {arrived}");
+            assert_eq!(decoder.missing_bytes() - input.len(), size + 2 - arrived);
             assert!(decoder.refuse_body());
+            assert_eq!(decoder.missing_bytes(), 0);
             assert_eq!(decoder.next_request(&mut input), None, "{size} {arrived}");
             assert_eq!((input.len(), decoder.held_bytes()), (0, 0), "{size} {arrived}");
             input.extend_from_slice(&whole.as_bytes()[arrived..]);

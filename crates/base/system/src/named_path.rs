@@ -73,7 +73,7 @@ fn mount_points(table: &str) -> Option<Vec<PathBuf>> {
 }
 
 /// A backslash and three octal digits stand for a byte, such as a space.
-fn unescaped(mut field: &[u8]) -> PathBuf {
+pub(crate) fn unescaped(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     while let [first, rest @ ..] = field {
         let digits = rest.get(..3).filter(|_| *first == b'\\');

@@ -10,17 +10,22 @@ use super::figures::Libraries;
 use super::refusal_log::RefusalLog;
 use super::thaws::Thaws;
 use beanpole_client::Client;
+use beanpole_system::memory::{Transit, available_bytes};
 use beanpole_system::receipts::Resets;
 
 /// A connection of at most this age is probably a web request's, which a stop lets finish. A worker gets as long to
 /// dispatch after its last job.
 pub(super) const SHORT_CONNECTION_MAX: Duration = Duration::from_secs(3);
 
+/// What connections leave of the available memory, bytes: for the trunks, and for free memory that the allocator keeps.
+const RESERVED_BYTES: u64 = 16 << 20;
+
 pub(super) struct Agent {
     pub(super) client: Client,
     pub(super) libraries: Arc<Libraries>,
     /// The jobs after whose replies connections were reset.
     pub(super) resets: Resets,
+    pub(super) transit: Arc<Transit>,
     pub(super) abandoned: AbandonedPuts,
     pub(super) refusal_log: RefusalLog,
     pub(super) thaws: Thaws,
@@ -55,6 +60,7 @@ impl Agent {
             client,
             libraries,
             resets: Resets::default(),
+            transit: Transit::new(Some(Arc::new(available_bytes)), RESERVED_BYTES),
             abandoned: AbandonedPuts::default(),
             refusal_log: RefusalLog::default(),
             thaws: Thaws::default(),

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::account::Account;
 use super::agent::{Agent, Mark, Phase, SHORT_CONNECTION_MAX};
+use super::buffers::Buffers;
 use super::holdings::{CANCEL_MAX, Holdings, watch_host};
 use super::library::Library;
 use super::peer::Peer;
@@ -144,7 +145,7 @@ async fn open<'a>(
 ) -> Result<(Library<'a>, Session), End> {
     let mut library = tokio::select! {
         biased;
-        first = Library::greet(socket) => first?.ok_or(End::Left)?,
+        first = Library::greet(socket, Buffers::new(&agent.transit)) => first?.ok_or(End::Left)?,
         () = arrival.until_stopped() => return Err(End::Stopped),
     };
     let session = library.read_until(None, agent.client.proxy_session()).await??;
@@ -358,10 +359,12 @@ impl Connection<'_> {
         if !self.library.bytes.is_empty() {
             self.decoder.set_job_size_max(self.job_size_max());
         }
-        while self.replies.has_room() {
+        while self.count() && self.replies.has_room() {
             let Some(request) = self.decoder.next_request(&mut self.library.bytes) else {
+                self.count();
                 return Ok(Accepted::All);
             };
+            self.library.buffers.end_body();
             let own_reply = match &request {
                 Request::Command(Command::Quit) => return Ok(Accepted::Quit),
                 Request::Command(command) => self.own_reply(command).await?,
@@ -373,6 +376,17 @@ impl Connection<'_> {
             }
         }
         Ok(Accepted::Some)
+    }
+
+    /// Updates the count of its memory. Returns whether there is enough for another command, as always for the first.
+    fn count(&mut self) -> bool {
+        let (put_bytes, bodies) = self.replies.bodies();
+        let reply_bytes = if bodies > 0 { self.decoder.job_size_max().into() } else { 0 };
+        let held = (put_bytes + self.decoder.held_bytes()) as u64;
+        let missing = self.replies.is_empty().then(|| self.decoder.missing_bytes());
+        let buffers = &mut self.library.buffers;
+        buffers.set_commands(held + bodies.saturating_sub(1) as u64 * reply_bytes, missing);
+        missing.is_some() || buffers.can_spare(reply_bytes)
     }
 
     /// A put that waits for the end of an outage is judged by the limit after it, which a restart may have raised.

@@ -6,11 +6,12 @@
 //!
 //! `listener` accepts connections and leads through the phases of a stop. `connection` serves one of them through its
 //! `library`, and keeps its unanswered commands in `replies`. `holdings` follows its jobs, for a drain and for `overrun`.
-//! `refusals` explains the replies that libraries hide, and `figures` are for the metrics port.
+//! `buffers` limits its memory. `refusals` explains the replies that libraries hide, and `figures` are for the metrics port.
 
 mod abandoned;
 mod account;
 mod agent;
+mod buffers;
 mod connection;
 mod figures;
 mod holdings;

@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use tokio::io::Interest;
 use tokio::task::coop::consume_budget;
 
+use super::buffers::Buffers;
 use beanpole_client::Session;
 use beanpole_system::clock::since_boot;
 use beanpole_system::net::{READ_BYTES_MAX, Socket, append_read};
@@ -35,13 +36,14 @@ pub(super) struct Library<'a> {
     /// When input last arrived.
     pub(super) heard_at: Duration,
     pub(super) receipts: Receipts,
+    pub(super) buffers: Buffers,
 }
 
 impl<'a> Library<'a> {
     /// Waits for the first input. Returns `None` if the library leaves without any. Cancel-safe.
-    pub(super) async fn greet(socket: &'a Socket) -> io::Result<Option<Self>> {
+    pub(super) async fn greet(socket: &'a Socket, buffers: Buffers) -> io::Result<Option<Self>> {
         let mut bytes = BytesMut::new();
-        Ok(read(socket, &mut bytes).await?.then(|| Self {
+        Ok(read(socket, &mut bytes, &buffers).await?.then(|| Self {
             bytes,
             socket,
             is_over: false,
@@ -50,6 +52,7 @@ impl<'a> Library<'a> {
             has_ended: false,
             heard_at: since_boot(),
             receipts: Receipts::default(),
+            buffers,
         }))
     }
 
@@ -89,9 +92,12 @@ impl<'a> Library<'a> {
         if self.is_over {
             self.bytes.clear();
         }
-        if self.has_ended || self.bytes.len() >= READ_BYTES_MAX {
+        if !self.has_ended {
+            self.buffers.wait_for_room(self.bytes.len()).await;
+        }
+        if self.has_ended || self.bytes.len() >= self.buffers.input_bytes_max() {
             self.leaves().await?;
-        } else if read(self.socket, &mut self.bytes).await? {
+        } else if read(self.socket, &mut self.bytes, &self.buffers).await? {
             self.heard_at = since_boot();
             self.receipts.heard();
             return Ok(());
@@ -143,7 +149,7 @@ impl<'a> Library<'a> {
 }
 
 /// Reads some input. Returns false at its end. Cancel-safe.
-async fn read(socket: &Socket, input: &mut BytesMut) -> io::Result<bool> {
+async fn read(socket: &Socket, input: &mut BytesMut, buffers: &Buffers) -> io::Result<bool> {
     // A library that sends without a pause must not starve the others.
     consume_budget().await;
     loop {
@@ -152,7 +158,7 @@ async fn read(socket: &Socket, input: &mut BytesMut) -> io::Result<bool> {
         if input.is_empty() {
             *input = BytesMut::new();
         }
-        match append_read(input, READ_BYTES_MAX, |scratch| socket.try_read(scratch)) {
+        match append_read(input, buffers.input_bytes_max(), |scratch| socket.try_read(scratch)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             read => return Ok(read? > 0),
         }

@@ -16,8 +16,9 @@ use super::peer::Peer;
 use beanpole_client::Client;
 use beanpole_system::clock::since_boot;
 use beanpole_system::listener::Listener;
+use beanpole_system::memory::{Transit, return_unused};
 use beanpole_system::net::Socket;
-use beanpole_system::task;
+use beanpole_system::{offload, task};
 
 /// The most connections at a time.
 const CONNECTIONS_MAX: usize = 20_000;
@@ -56,9 +57,20 @@ pub fn serve<'a>(
             () = stop => {}
             () = port.serve_and_drain(listener, drain) => {}
             never = port.agent.thaws.watch() => match never {},
+            never = follow_memory(&port.agent.transit) => match never {},
         }
         port.stop().await;
     })
+}
+
+async fn follow_memory(transit: &Arc<Transit>) -> Infallible {
+    // Both need a thread, which the system might refuse later.
+    offload::blocking(|| ()).await;
+    tokio::select! {
+        biased;
+        never = transit.follow() => never,
+        never = return_unused(|| transit.used()) => never,
+    }
 }
 
 struct Port {

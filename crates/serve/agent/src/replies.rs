@@ -29,6 +29,8 @@ pub(super) struct Replies<P = Pending> {
 struct Unanswered<P> {
     /// A large put has lost its body.
     request: Request,
+    /// The length of its body, which the session keeps.
+    put_bytes: usize,
     source: Source<P>,
     /// When a reserve times out, as a boot time.
     deadline: Option<Duration>,
@@ -84,17 +86,20 @@ impl<P: Future<Output = Result<Bytes, ClientError>> + Unpin> Replies<P> {
     }
 
     pub(super) fn push(&mut self, mut request: Request, source: Source<P>) {
-        let mut deadline = None;
+        let (mut deadline, mut put_bytes) = (None, 0);
         match &mut request {
-            Request::Command(Command::Put { body, .. }) if body.len() > BODY_BYTES_MAX => {
-                *body = Bytes::new()
+            Request::Command(Command::Put { body, .. }) => {
+                put_bytes = body.len();
+                if put_bytes > BODY_BYTES_MAX {
+                    *body = Bytes::new();
+                }
             }
             Request::Command(Command::ReserveWithTimeout(seconds)) => {
                 deadline = Some(since_boot() + Duration::from_secs((*seconds).into()))
             }
             _ => {}
         }
-        self.pending.push_back(Unanswered { request, source, deadline });
+        self.pending.push_back(Unanswered { request, put_bytes, source, deadline });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -105,6 +110,13 @@ impl<P: Future<Output = Result<Bytes, ClientError>> + Unpin> Replies<P> {
     pub(super) fn has_room(&self) -> bool {
         self.pending.len() < PENDING_MAX
             && !self.pending.back().is_some_and(|it| matches!(it.source, Source::Withheld))
+    }
+
+    /// The bytes of the unanswered puts, and how many commands can get a reply with a body.
+    pub(super) fn bodies(&self) -> (usize, usize) {
+        let commands = self.pending.iter().filter_map(Unanswered::command);
+        let replies = commands.filter(|command| command.name().rules().has_body).count();
+        (self.pending.iter().map(|it| it.put_bytes).sum(), replies)
     }
 
     /// The command that is answered next.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 /// The shortest time between two readings of the available memory.
-const READING_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const READING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The allowance, and what it follows from. All sizes are bytes.
 #[derive(Debug)]

@@ -1,10 +1,15 @@
 //! How much memory the process may use: limits of the machine, of control groups and of `ulimit`.
 
+use std::ffi::OsStr;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::disk::read_small_file;
+use crate::disk::{open_stream, read_small_file};
+use crate::named_path::unescaped;
 
 /// The most that is read of a file in `/proc` or of a control group, bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -33,7 +38,15 @@ pub(super) struct Group {
     pub(super) version: Version,
 }
 
-#[derive(Clone, Copy)]
+/// A mount of the control groups that limit memory.
+struct Mount {
+    version: Version,
+    /// The group that it shows at the top.
+    root: PathBuf,
+    point: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Version {
     V1,
     V2,
@@ -89,7 +102,8 @@ fn physical_bytes() -> u64 {
 
 pub(super) fn text(path: impl AsRef<Path>) -> Option<String> {
     let file = read_small_file(path.as_ref(), FILE_BYTES_MAX).ok()?;
-    String::from_utf8(file.bytes).ok()
+    // The name of the process is in its status, and can have any bytes.
+    Some(String::from_utf8_lossy(&file.bytes).into_owned())
 }
 
 pub(super) fn kilobytes(text: &str, name: &str) -> Option<u64> {
@@ -114,44 +128,59 @@ fn resource_limits() -> impl Iterator<Item = u64> {
 
 /// The control groups of the process and those around them, innermost first.
 pub(super) fn own_groups() -> Vec<Group> {
-    let groups = text("/proc/self/cgroup").unwrap_or_default();
-    enclosing_groups(&groups, &text("/proc/self/mountinfo").unwrap_or_default())
+    // A host of containers has so many mounts that they must not be read every second.
+    static MOUNTS: OnceLock<Vec<Mount>> = OnceLock::new();
+    let mounts = MOUNTS.get().or_else(|| {
+        let table = BufReader::new(open_stream("/proc/self/mountinfo".as_ref()).ok()?);
+        let mounts = memory_mounts(table).ok()?;
+        Some(MOUNTS.get_or_init(|| mounts))
+    });
+    match (read_small_file("/proc/self/cgroup".as_ref(), FILE_BYTES_MAX), mounts) {
+        (Ok(groups), Some(mounts)) => enclosing_groups(&groups.bytes, mounts),
+        _ => Vec::new(),
+    }
 }
 
-fn enclosing_groups(groups: &str, mounts: &str) -> Vec<Group> {
+fn enclosing_groups(groups: &[u8], mounts: &[Mount]) -> Vec<Group> {
     let mut found = Vec::new();
-    for line in groups.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
+    for line in groups.split(|byte| *byte == b'\n') {
+        let mut fields = line.splitn(3, |byte| *byte == b':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
-        let (kind, version) = match controllers.split(',').any(|name| name == "memory") {
-            true => ("cgroup", Version::V1),
-            false if controllers.is_empty() => ("cgroup2", Version::V2),
+        let version = match lists_memory(controllers) {
+            true => Version::V1,
+            false if controllers.is_empty() => Version::V2,
             false => continue,
         };
-        let Some((root, mount)) = find_mount(mounts, kind, Path::new(group)) else { continue };
+        let group = Path::new(OsStr::from_bytes(group));
+        let candidates = || mounts.iter().filter(|mount| mount.version == version);
+        let showing = candidates().find(|mount| group.starts_with(&mount.root));
+        let Some(Mount { root, point, .. }) = showing.or(candidates().next()) else { continue };
         // In a container, the mount may show the process's group as its root.
-        let below = Path::new(group).strip_prefix(&root).unwrap_or(Path::new(""));
-        found.extend(below.ancestors().map(|group| Group { dir: mount.join(group), version }));
+        let below = group.strip_prefix(root).unwrap_or(Path::new(""));
+        found.extend(below.ancestors().map(|group| Group { dir: point.join(group), version }));
     }
     found
 }
 
-/// The root and the mount point of the control groups of type `kind`; in version 1, of those for
-/// memory. Of several mounts, prefers the one that shows `group`.
-fn find_mount(mounts: &str, kind: &str, group: &Path) -> Option<(PathBuf, PathBuf)> {
-    let mut found = mounts.lines().filter_map(|line| {
-        let (front, back) = line.split_once(" - ")?;
-        let mut back = back.split(' ');
-        let is_kind = back.next() == Some(kind);
-        let options = back.nth(1).unwrap_or_default();
-        let is_memory = kind != "cgroup" || options.split(',').any(|name| name == "memory");
-        let mut front = front.split(' ').skip(3);
-        let (root, mount) = (front.next()?, front.next()?);
-        (is_kind && is_memory).then(|| (PathBuf::from(root), PathBuf::from(mount)))
-    });
-    let first = found.next()?;
-    let showing = |(root, _): &(PathBuf, PathBuf)| group.starts_with(root);
-    Some(if showing(&first) { first } else { found.find(showing).unwrap_or(first) })
+/// Reads a table in the format of proc_pid_mountinfo(5). It can have any length, and its paths any bytes.
+fn memory_mounts(table: impl BufRead) -> io::Result<Vec<Mount>> {
+    table.split(b'\n').filter_map(|line| line.map(|it| memory_mount(&it)).transpose()).collect()
+}
+
+fn memory_mount(line: &[u8]) -> Option<Mount> {
+    let mut fields = line.split(|byte| *byte == b' ').skip(3);
+    let (root, point) = (fields.next()?, fields.next()?);
+    fields.find(|field| *field == b"-")?;
+    let version = match (fields.next()?, fields.nth(1)) {
+        (b"cgroup2", _) => Version::V2,
+        (b"cgroup", Some(options)) if lists_memory(options) => Version::V1,
+        _ => return None,
+    };
+    Some(Mount { version, root: unescaped(root), point: unescaped(point) })
+}
+
+fn lists_memory(names: &[u8]) -> bool {
+    names.split(|byte| *byte == b',').any(|name| name == b"memory")
 }
 
 #[cfg(test)]
@@ -160,8 +189,17 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
-        enclosing_groups(groups, mounts).iter().flat_map(Group::limit_files).collect()
+    fn limit_files(groups: impl AsRef<[u8]>, mounts: impl AsRef<[u8]>) -> Vec<PathBuf> {
+        let mounts = memory_mounts(mounts.as_ref()).expect("memory can be read");
+        enclosing_groups(groups.as_ref(), &mounts).iter().flat_map(Group::limit_files).collect()
+    }
+
+    #[test]
+    fn paths_can_have_any_bytes() {
+        let mounts = b"29 1 8:1 / /mnt/caf\xe9 rw - ext4 /dev/sdb rw\n\
+                       30 29 0:26 /a\\040\xff /my\\040groups rw - cgroup2 cgroup2 rw\n";
+        let files = limit_files(b"0::/a \xff/\xfe\n", mounts);
+        assert_eq!(files[0].as_os_str().as_bytes(), b"/my groups/\xfe/memory.max");
     }
 
     #[test]

@@ -9,14 +9,17 @@
 //! They are a part of `hot`.
 //!
 //! The budget is a ceiling. If less is `available`, jobs that can be evicted get only an `allowance`, which
-//! [`Scarcity`] applies. The limits of the shares stay as they are.
+//! [`Scarcity`] applies, and clients wait for [`Transit`]. The limits of the shares stay as they are.
 
 mod allowance;
 mod arenas;
 mod available;
 mod machine;
 mod scarcity;
+mod transit;
+mod trim;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -28,13 +31,15 @@ pub use arenas::share_arena_if_limited;
 pub use available::available_bytes;
 pub use machine::{Machine, resident_bytes};
 pub use scarcity::Scarcity;
+pub use transit::{Claim, Transit};
+pub use trim::return_unused;
 
 /// Reserved for memory that no share counts, bytes: up to 20 MiB of code, stacks, and free memory that
 /// the allocator keeps.
 pub const PROCESS_BYTES: u64 = 48 << 20;
 
 /// Hot jobs give way when the resident size comes this close to the budget, bytes. Waiting until it exceeds the budget
-/// would be too late, because the allocator reuses freed memory but rarely returns it.
+/// would be too late, because the allocator reuses freed memory but keeps it while most is in use.
 const HEADROOM_BYTES: u64 = 12 << 20;
 
 /// The smallest allowed budget, bytes.
@@ -116,6 +121,8 @@ pub struct Memory {
     pub finished: Share,
     /// What is really available of the memory for jobs.
     pub scarcity: Scarcity,
+    /// What is really available for connections.
+    pub transit: Arc<Transit>,
     /// The part of the hot share that tables take up, bytes.
     tables: AtomicU64,
     /// How much has left the `sealed` share since the start, bytes.
@@ -214,6 +221,7 @@ impl Memory {
         Self {
             budget,
             scarcity: Scarcity::new(smallest_hot, hot.limit),
+            transit: Transit::new(None, 0),
             hot,
             sealed: share("jobs becoming cold", SEALED_PERCENT, 0),
             queued: share("commands under way", QUEUED_PERCENT, MEMORY_QUEUED_PERCENT),
@@ -232,14 +240,25 @@ impl Memory {
         }
     }
 
-    /// Limits evictable jobs by what `probe` reports, which is [`available_bytes`] outside tests. Without a data
-    /// directory, no job can be evicted, so nothing changes.
+    /// Limits connections and evictable jobs by what `probe` reports, which is [`available_bytes`] outside tests. Without
+    /// a data directory, no job can be evicted. It blocks briefly.
     #[must_use]
     pub fn within(mut self, probe: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
-        if self.has_cold() {
-            self.scarcity.probe = Some(Box::new(probe));
-        }
+        let probe: scarcity::Probe = Arc::new(probe);
+        self.scarcity.probe = self.has_cold().then(|| Arc::clone(&probe));
+        self.transit = Transit::new(Some(probe), PROCESS_BYTES);
         self
+    }
+
+    /// Whether a buffer of connections, which may use the fraction `1 / part` of their memory, can have this size in
+    /// bytes. That depends on both their share and the available memory.
+    pub fn fits_connections(&self, bytes: u64, part: u64) -> bool {
+        bytes <= self.connections.limit / part && self.transit.fits(bytes * part)
+    }
+
+    /// The memory that all shares use, bytes.
+    pub fn used(&self) -> u64 {
+        self.figures().iter().map(|share| share.used).sum()
     }
 
     /// Whether [`Self::read_available`] could change anything for the present jobs. `now` is the time since boot.

@@ -1,6 +1,7 @@
 //! Keeps the [allowance](super::allowance) of a running server up to date, and logs a shortage.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 use super::allowance::{Allowance, Reading, eviction_threshold};
 
 /// Returns the available memory, bytes; `None` if it is unknown.
-pub(super) type Probe = Box<dyn Fn() -> Option<u64> + Send + Sync>;
+pub(super) type Probe = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// How much less than its budget a server can use for jobs that could be on disk instead.
 pub struct Scarcity {

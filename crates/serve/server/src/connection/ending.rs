@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::pacing::brings_job;
 use super::{Connection, ConnectionState, End, dispatch};
 use beanpole_queue::{Action, JobId, Unreceived};
 
@@ -16,7 +17,9 @@ impl Connection {
         let is_overdue = state
             .timed
             .is_some_and(|(_, read_at)| self.server.uptime() >= read_at + GIVES_UP_AFTER);
-        let is_waiting = state.pipeline.is_waiting() || is_overdue && state.pipeline.awaits_job();
+        let awaits_job = state.pipeline.awaits_job()
+            || state.parked.as_ref().is_some_and(|parked| brings_job(&parked.request));
+        let is_waiting = state.pipeline.is_waiting() || is_overdue && awaits_job;
         state.receipts.input_ended(is_waiting);
         if let Some(op) = state.pipeline.half_close() {
             self.server.submit(op);
@@ -43,7 +46,7 @@ impl Connection {
             server.local().never_opened.fetch_add(1, Ordering::Relaxed);
         }
         state.pipeline.forget_refused(server.local());
-        server.clients.count(&mut state.counted_bytes, 0);
+        state.charge.end(&server.clients);
     }
 
     /// The action that ends the session now. Jobs that it reserves until that is applied are unreceived too.

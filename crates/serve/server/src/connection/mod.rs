@@ -6,8 +6,10 @@
 
 mod authorizer;
 mod buffer;
+mod charge;
 mod dispatch;
 mod ending;
+mod pacing;
 mod pending_key;
 mod pipeline;
 pub(crate) mod serving;
@@ -19,26 +21,24 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use beanpole_protocol::{Command, CommandDecoder, CommandName, Reply, Request};
+use beanpole_protocol::{CommandDecoder, CommandName, Reply, Request};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::io::Interest;
 
 use self::authorizer::Authorizer;
 use self::buffer::give_up_empty;
+use self::charge::Charge;
 use self::dispatch::Dispatched;
 use self::pipeline::Pipeline;
-use crate::context::{
-    CONNECTION_BYTES, Client, PutWait, ReadContext, SLOWDOWN, ServerContext, WAIT_MAX, Wake,
-};
+use crate::context::{Client, PutWait, ReadContext, SLOWDOWN, ServerContext, WAIT_MAX, Wake};
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::{ReadId, Scope};
 use beanpole_system::liveness::Liveness;
-use beanpole_system::net::READ_BYTES_MAX;
 use beanpole_system::receipts::Receipts;
 use beanpole_tls::Stream;
 
-/// Replaces [`READ_BYTES_MAX`] while memory is short. A longer incomplete body is dropped then.
+/// The most that is read at once while memory is short. A longer incomplete body is dropped if the share is full.
 const SHORT_READ_BYTES_MAX: usize = 4 << 10;
 
 /// The most memory that an empty input buffer keeps, bytes.
@@ -98,23 +98,19 @@ struct ConnectionState {
     pub touched: bool,
     /// The task is not polling for input, so a flush has to wake it.
     asleep: bool,
-    /// A put that waits for admission.
     parked: Option<Parked>,
-    /// Input that is not decoded yet, bytes.
-    input_bytes: usize,
     /// The oldest unanswered command and the time when it was read, for the latency metric.
     timed: Option<(CommandName, Duration)>,
-    /// Its current charge to the connection memory, bytes.
-    counted_bytes: u64,
+    charge: Charge,
 }
 
-/// A put that waits for memory.
+/// A command that waits for memory.
 #[derive(Debug)]
 struct Parked {
-    put: Request,
+    request: Request,
     wait: PutWait,
-    /// The put is retried after this time, even if nothing wakes the task.
-    retry_after: Duration,
+    /// A put is retried after this time, even if nothing wakes the task.
+    retry_after: Option<Duration>,
 }
 
 /// How the input is treated.
@@ -148,8 +144,6 @@ impl Connection {
         server: Arc<ServerContext>,
         authorizer: Option<Authorizer>,
     ) -> Self {
-        let mut counted_bytes = 0;
-        server.clients.count(&mut counted_bytes, CONNECTION_BYTES);
         let state = ConnectionState {
             pipeline: Pipeline::new(number).with_authorizer(authorizer),
             receipts: Receipts::default(),
@@ -160,9 +154,8 @@ impl Connection {
             touched: false,
             asleep: false,
             parked: None,
-            input_bytes: 0,
             timed: None,
-            counted_bytes,
+            charge: Charge::new(&server.clients),
         };
         Self {
             number,
@@ -198,15 +191,6 @@ impl Connection {
         state.pipeline.ask_reads()
     }
 
-    /// Updates its charge to the connection memory.
-    fn count(&self, state: &mut ConnectionState) {
-        let held = state.pipeline.held_bytes(u64::from(self.server.job_size_max()));
-        let parked = state.parked.as_ref().map_or(0, |parked| body_bytes(&parked.put));
-        let own = state.input_bytes + parked + self.stream.memory_bytes();
-        let bytes = CONNECTION_BYTES + held + own as u64;
-        self.server.clients.count(&mut state.counted_bytes, bytes);
-    }
-
     fn is_full(&self, state: &ConnectionState) -> bool {
         state.parked.is_some() || state.pipeline.is_full(self.server.clients.is_short())
     }
@@ -215,6 +199,7 @@ impl Connection {
     fn send(&self, state: &mut ConnectionState) {
         if !state.pipeline.output().is_empty() {
             state.receipts.before_write(|| self.stream.has_input_ended());
+            state.charge.output = state.charge.output.max(state.pipeline.output().len());
             let count = self.write_some(state.pipeline.output());
             if count > 0 {
                 state.receipts.written();
@@ -311,7 +296,8 @@ impl Connection {
                 if may_answer {
                     self.send(state);
                 }
-                state.input_bytes = decoder.held_bytes() + buffer.capacity();
+                state.charge.input = decoder.held_bytes() + buffer.capacity();
+                state.charge.missing = decoder.missing_bytes();
                 self.count(state);
                 self.ask_reads(state)
             });
@@ -357,11 +343,12 @@ impl Connection {
                 return true;
             }
             let (request, wait) = match state.parked.take() {
-                Some(Parked { put, wait, .. }) => (Some(put), Some(wait)),
+                Some(Parked { request, wait, .. }) => (Some(request), Some(wait)),
                 None => (decoder.next_request(buffer), None),
             };
             let Some(request) = request else { break };
             state.receipts.heard();
+            state.charge.missing = 0;
             let waited = wait.map_or(Duration::ZERO, |it| server.uptime().saturating_sub(it.since));
             if let Request::Command(command) = &request
                 && state.pipeline.is_idle()
@@ -369,19 +356,21 @@ impl Connection {
                 let read_at = server.uptime().saturating_sub(waited);
                 state.timed = Some((command.name(), read_at));
             }
+            let begun = || wait.unwrap_or_else(|| server.admission().begin_wait(server.uptime()));
+            if !self.has_room_for(&mut state, &request) {
+                state.parked = Some(Parked { request, wait: begun(), retry_after: None });
+                return true;
+            }
             match dispatch::dispatch(server, &mut state.pipeline, request, waited) {
-                // Charged at once, because the next command may need the same memory.
-                Dispatched::Accepted if state.pipeline.awaits_bodies() => self.count(&mut state),
                 Dispatched::Accepted => {}
-                Dispatched::TooEarly(put) => {
-                    let wait =
-                        wait.unwrap_or_else(|| server.admission().begin_wait(server.uptime()));
-                    state.parked = Some(Parked { put, wait, retry_after: SLOWDOWN });
+                Dispatched::TooEarly(request) => {
+                    let retry_after = Some(SLOWDOWN);
+                    state.parked = Some(Parked { request, wait: begun(), retry_after });
                     return true;
                 }
-                Dispatched::WaitsForMemory(put) => match self.wait_on(wait) {
+                Dispatched::WaitsForMemory(request) => match self.wait_on(wait) {
                     Some(wait) => {
-                        state.parked = Some(Parked { put, wait, retry_after: WAIT_MAX });
+                        state.parked = Some(Parked { request, wait, retry_after: Some(WAIT_MAX) });
                         return true;
                     }
                     None => dispatch::refuse_put(server, &mut state.pipeline, Reply::OutOfMemory),
@@ -396,6 +385,10 @@ impl Connection {
                     break;
                 }
             }
+            // Charged at once, because the next command may need the same memory.
+            if state.pipeline.bodies() > 1 || state.charge.has_turn() {
+                self.count(&mut state);
+            }
         }
         false
     }
@@ -408,10 +401,10 @@ impl Connection {
         Some(wait)
     }
 
-    /// When memory is short, drops an incomplete body: its put is refused. Frees empty buffers.
+    /// When the connection memory is full, drops an incomplete body: its put is refused. Frees empty buffers.
     fn keep_small(&self, decoder: &mut CommandDecoder, buffer: &mut BytesMut) {
         let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
-        if is_large && self.server.clients.is_short() && decoder.refuse_body() {
+        if is_large && self.server.clients.is_full() && decoder.refuse_body() {
             // Drops the part of the body that is in the buffer.
             let next = decoder.next_request(buffer);
             assert!(next.is_none(), "the body was incomplete");
@@ -437,16 +430,16 @@ impl Connection {
         input: Input,
         may_answer: bool,
     ) -> io::Result<Woken> {
-        let read_max = self.read_bytes_max();
         let (reads, writes, has_said_all, parked) = {
             let mut state = self.state.lock();
+            let read_max = self.input_bytes_max(&mut state);
             let full = self.is_full(&state);
             state.asleep = !may_answer || full || buffer.len() >= read_max || input != Input::Open;
             // A full pipeline is still read while a command is blocked, to detect a disconnect.
             let room = buffer.len() < read_max && (!full || state.pipeline.is_waiting());
             let writes = may_answer && !state.pipeline.output().is_empty();
             let has_said_all = input == Input::Ended || state.pipeline.is_half_closed();
-            let parked = state.parked.as_ref().map(|parked| parked.retry_after);
+            let parked = state.parked.as_ref().and_then(|parked| parked.retry_after);
             (input != Input::Ended && room, writes, has_said_all, parked)
         };
         let woken = async {
@@ -471,15 +464,15 @@ impl Connection {
             let ends = !has_said_all && ready.is_read_closed();
             return Ok(if ends { Woken::InputEndsLater } else { Woken::Other });
         }
-        let woken = self.read(buffer, read_max);
+        // Memory may have become short meanwhile, and thousands of connections may be readable.
+        let woken = match self.with_state(|state| self.input_bytes_max(state)) {
+            0 => Ok(Woken::Other),
+            read_max => self.read(buffer, read_max),
+        };
         if input == Input::Ignored {
             buffer.clear();
         }
         woken
-    }
-
-    fn read_bytes_max(&self) -> usize {
-        if self.server.clients.is_short() { SHORT_READ_BYTES_MAX } else { READ_BYTES_MAX }
     }
 
     fn read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Woken> {
@@ -521,6 +514,7 @@ impl Client for Connection {
         if let Outcome::Reserved { job, body } = &outcome {
             let has_waited = state.pipeline.is_waiting();
             state.receipts.add(job.0, body.length(), has_waited);
+            self.accept_job(&mut state, body.length());
         }
         if self.is_broken() {
             return false;
@@ -579,13 +573,6 @@ impl Client for Connection {
         if let Some(ask) = self.ask_reads(&mut state) {
             self.server.want_read(self.number, ask);
         }
-    }
-}
-
-fn body_bytes(put: &Request) -> usize {
-    match put {
-        Request::Command(Command::Put { body, .. }) => body.len(),
-        _ => 0,
     }
 }
 

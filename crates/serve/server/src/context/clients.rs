@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::reads::ReadContext;
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::ReadId;
-use beanpole_system::memory::Memory;
+use beanpole_system::memory::{Memory, Transit};
 use beanpole_system::receipts::Resets;
 
 /// The memory of an idle connection, bytes.
@@ -132,14 +132,14 @@ impl Clients {
     /// that one client with thousands of channels cannot lock out the others.
     pub(crate) fn has_room_for_channel(&self) -> bool {
         let bytes = (self.channels.load(Ordering::Relaxed) + 1) * CHANNEL_BYTES;
-        bytes <= self.memory.connections.limit / 2 && !self.is_short()
+        bytes <= self.memory.connections.limit / 2 && !self.is_full()
     }
 
     /// Whether clients should prefer this member. That ends at half of the channels that it can have, which leaves the
     /// rest for a failover.
     pub(crate) fn invites_channels(&self) -> bool {
         let bytes = self.channels.load(Ordering::Relaxed) * CHANNEL_BYTES;
-        bytes <= self.memory.connections.limit / 4 && !self.is_short()
+        bytes <= self.memory.connections.limit / 4 && !self.is_full()
     }
 
     /// Changes the number of replies with bodies that a channel expects, from `before` to `bodies`.
@@ -153,8 +153,7 @@ impl Clients {
     /// Whether there is memory for another body in transit to a channel. Each is assumed to have the maximum size.
     pub(crate) fn has_room_for_body(&self) -> bool {
         let bodies = self.bodies.load(Ordering::Relaxed) + 1;
-        let bytes = bodies * self.reply_bytes;
-        bytes <= self.memory.connections.limit / BODIES_PART && !self.is_short()
+        self.memory.fits_connections(bodies * self.reply_bytes, BODIES_PART) && !self.is_short()
     }
 
     /// A trunk with more unsent output than this, bytes, is closed. The replies that [`Self::has_room_for_body`] admits
@@ -176,9 +175,19 @@ impl Clients {
         }
     }
 
-    /// Whether the connection memory is exhausted.
+    /// Whether connections have used up their share, or what is available of it. All that can wait does so.
     pub(crate) fn is_short(&self) -> bool {
+        !self.memory.fits_connections(self.memory.connections.used(), 1)
+    }
+
+    /// Whether connections have used up their share. What cannot wait is refused.
+    pub(crate) fn is_full(&self) -> bool {
         self.memory.connections.is_over()
+    }
+
+    /// The available memory, for which connections wait.
+    pub(crate) fn transit(&self) -> &Arc<Transit> {
+        &self.memory.transit
     }
 
     /// Whether there is no memory for another connection.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::wake::Wake;
+use beanpole_system::memory::Memory;
 
 /// Lists may use this fraction of the connection memory: half.
 const LISTS_PART: u64 = 2;
@@ -16,8 +17,7 @@ const LISTS_PART: u64 = 2;
 /// Admits lists, and wakes connections whose lists wait.
 #[derive(Debug)]
 pub(crate) struct Lists {
-    /// The most bytes of lists that are not sent yet. A single list may be longer.
-    bytes_max: u64,
+    memory: Arc<Memory>,
     inner: Mutex<Inner>,
 }
 
@@ -40,10 +40,9 @@ pub(crate) struct ListPass {
 }
 
 impl Lists {
-    /// `connections_bytes_max` is the memory for connections.
-    pub(crate) fn new(connections_bytes_max: u64) -> Arc<Self> {
-        let bytes_max = connections_bytes_max / LISTS_PART;
-        Arc::new(Self { bytes_max, inner: Mutex::default() })
+    /// Admits lists within `memory`.
+    pub(crate) fn new(memory: Arc<Memory>) -> Arc<Self> {
+        Arc::new(Self { memory, inner: Mutex::default() })
     }
 
     /// Admits a list whose length is the result of `measure`. Returns `None` if it has to wait.
@@ -74,7 +73,7 @@ impl Lists {
     }
 
     fn has_room(&self, inner: &Inner) -> bool {
-        inner.bytes == 0 || inner.bytes + inner.last_bytes <= self.bytes_max
+        inner.bytes == 0 || self.memory.fits_connections(inner.bytes + inner.last_bytes, LISTS_PART)
     }
 
     fn wake(&self) {
@@ -99,25 +98,33 @@ impl Drop for ListPass {
 mod tests {
     use super::*;
 
+    const MIB: u64 = 1 << 20;
+
+    fn lists(budget: u64, available: u64) -> Arc<Lists> {
+        Lists::new(Arc::new(Memory::new(budget, true).within(move || Some(available))))
+    }
+
     #[test]
     fn lists_have_half_of_the_memory_for_connections_and_the_others_wait() {
-        let lists = Lists::new(200);
-        let first = lists.admit(|| 40).expect("nothing is under way");
-        let second = lists.admit(|| 60).expect("there is room");
-        assert!(lists.admit(|| 1).is_none());
-        drop((first, second));
-        assert!(lists.admit(|| 60).is_some());
+        let share = Memory::new(96 * MIB, true).connections.limit;
+        for (lists, half) in [(lists(96 * MIB, 1 << 40), share / 2), (lists(1 << 40, 0), 4 * MIB)] {
+            let first = lists.admit(|| 40).expect("nothing is under way");
+            let second = lists.admit(|| half - 40).expect("there is room");
+            assert!(lists.admit(|| 1).is_none());
+            drop((first, second));
+            assert!(lists.admit(|| 60).is_some());
+        }
     }
 
     #[test]
     fn a_list_larger_than_the_limit_is_admitted_alone() {
-        let lists = Lists::new(200);
-        let large = lists.admit(|| 1000).expect("it is alone");
+        let lists = lists(96 * MIB, 1 << 40);
+        let large = lists.admit(|| 20 * MIB).expect("it is alone");
         assert!(lists.admit(|| 1).is_none(), "measured again only when there is room");
         drop(large);
         let small = lists.admit(|| 1).expect("it is alone");
-        assert!(lists.admit(|| 1000).is_none());
+        assert!(lists.admit(|| 20 * MIB).is_none());
         drop(small);
-        assert!(lists.admit(|| 1000).is_some());
+        assert!(lists.admit(|| 20 * MIB).is_some());
     }
 }

@@ -25,7 +25,9 @@ mod wake;
 
 pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
 pub(crate) use authenticator::{Admitted, Authenticator, first_line};
-pub(crate) use clients::{CHANNEL_BYTES, CONNECTION_BYTES, Client, TRUNK_OUTPUT_BYTES_MAX};
+pub(crate) use clients::{
+    CHANNEL_BYTES, CONNECTION_BYTES, Client, Clients, TRUNK_OUTPUT_BYTES_MAX,
+};
 pub(crate) use contacts::{AgentLink, Contact};
 pub(crate) use counters::LocalCounters;
 pub(crate) use facts::MemberFacts;

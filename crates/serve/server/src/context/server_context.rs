@@ -37,7 +37,7 @@ use beanpole_raft::{
     Administration, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope,
     SessionHost, Signature,
 };
-use beanpole_system::memory::Memory;
+use beanpole_system::memory::{Memory, return_unused};
 use beanpole_system::periodic;
 
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
@@ -116,7 +116,7 @@ impl ServerContext {
             incarnation: opened.incarnation(),
             lease: opened.lease(),
             admission: Admission::new(Arc::clone(&memory)),
-            lists: Lists::new(memory.connections.limit),
+            lists: Lists::new(Arc::clone(&memory)),
             slots,
             handshakes: Handshakes::new(opened.crowding(), opened.lease()),
             operator_handshakes: Handshakes::new(opened.crowding(), opened.lease()),
@@ -290,9 +290,14 @@ impl ServerContext {
         self.facts.storage.admits(body_bytes) || planted::is(Bug::FullDiskIgnored)
     }
 
-    /// Wakes the connections with waiting puts whenever memory is freed. Never completes.
+    /// Wakes the connections that wait whenever memory is freed, and returns what none needs. Never completes.
     pub(crate) async fn admit(&self) {
-        self.admission.run(&self.facts).await;
+        tokio::select! {
+            biased;
+            () = self.admission.run(&self.facts) => {}
+            never = self.memory.transit.follow() => match never {},
+            never = return_unused(|| self.memory.used()) => match never {},
+        }
     }
 
     /// Decides which puts are accepted.

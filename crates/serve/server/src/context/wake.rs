@@ -1,5 +1,6 @@
 //! Wakes a connection's task when the memory that it waits for may be available.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
@@ -12,6 +13,12 @@ pub(crate) struct Wake {
     awaits_memory: AtomicBool,
     /// Its list of tubes waits until others are sent.
     awaits_list: AtomicBool,
+}
+
+impl std::task::Wake for Wake {
+    fn wake(self: Arc<Self>) {
+        self.notify.notify_one();
+    }
 }
 
 impl Wake {

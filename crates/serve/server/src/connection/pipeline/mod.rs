@@ -13,6 +13,7 @@ mod pending;
 mod reading;
 #[cfg(test)]
 mod tests;
+mod unreadable;
 
 use std::collections::VecDeque;
 
@@ -223,9 +224,9 @@ impl Pipeline {
             || is_short && (reads + blockers > 0 || !self.output.is_empty())
     }
 
-    /// Whether more than one pending command may get a reply with a body.
-    pub(super) fn awaits_bodies(&self) -> bool {
-        self.counts.reads + self.counts.blockers > 1
+    /// How many pending commands may get a reply with a body, also after a wait.
+    pub(super) fn bodies(&self) -> usize {
+        self.counts.bodies
     }
 
     /// Whether a pending command may reserve a job.
@@ -328,7 +329,7 @@ impl Pipeline {
             return None;
         }
         let mut op = PendingOp::new(Stage::Sent, name, number, action.body_bytes());
-        op.action = (self.counts.blockers > 0).then(|| action.clone());
+        op.action = (self.counts.blockers > 0 || name.rules().may_wait).then(|| action.clone());
         self.push(Pending::Op(op));
         Some(self.sign(number, action))
     }
@@ -443,6 +444,9 @@ impl Pipeline {
         match outcome {
             Outcome::Waiting => return self.wait_begins().into_iter().collect(),
             Outcome::Deferred => self.deferred(),
+            Outcome::Unreadable { job, can_give_back } => {
+                return self.pass_over(job, can_give_back, local);
+            }
             Outcome::Reply(Reply::Inserted(id)) => {
                 self.has_put = true;
                 self.forget_refused(local);
@@ -541,8 +545,8 @@ impl Pipeline {
             }
             self.counts.set_stage(op, Stage::Sent);
             let action = op.action.take().expect("the action of a deferred op is kept");
-            op.action = blocked.then(|| action.clone());
             blocked |= op.name.rules().may_wait;
+            op.action = blocked.then(|| action.clone());
             actions.push((op.number, action));
         }
         let identity = if actions.is_empty() { None } else { self.identity_op() };

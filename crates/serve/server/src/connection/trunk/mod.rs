@@ -169,7 +169,7 @@ impl Trunk {
         Ok(false)
     }
 
-    /// When memory is short, drops an incomplete payload: its put is refused. Frees empty buffers.
+    /// When the connection memory is full, drops an incomplete payload: its put is refused. Frees empty buffers.
     fn keep_small(
         &self,
         decoder: &mut ClientFrameDecoder,
@@ -177,7 +177,7 @@ impl Trunk {
     ) -> Result<(), Breach> {
         let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
         if is_large
-            && self.server().clients.is_short()
+            && self.server().clients.is_full()
             && let Some(refused) = decoder.refuse_payload(buffer)
         {
             self.state.lock().refuse(refused)?;

@@ -45,13 +45,13 @@ impl TrunkState {
             }
             return Ok(());
         }
-        let is_short = self.server.clients.is_short();
+        let is_full = self.server.clients.is_full();
         // The channel may have ended before the command arrived.
         let Some(found) = self.find(channel) else { return Ok(()) };
         let number = found.number;
         match &mut found.stage {
             Stage::Attaching(early) if early.is_full() => return Err(Breach::Early(channel.0)),
-            Stage::Attaching(early) if is_short => early.commands = None,
+            Stage::Attaching(early) if is_full => early.commands = None,
             Stage::Attaching(early) => early.keep(raw),
             Stage::Attached(attached) => match UnreceivedReport::parse(&raw.payload) {
                 Some(report) => attached.report(&report, raw.numbered.answered),
