@@ -144,8 +144,7 @@ impl Queue {
                 (Item::Header, std::mem::replace(&mut self.session_epoch, epoch) == 0)
             }
             Record::Failed(group, jobs) => {
-                let item = Item::Tube(group.tube);
-                let is_valid = jobs > 0 && is_plausible(&jobs);
+                let (item, is_valid) = (Item::Tube(group.tube), jobs > 0 && is_plausible(&jobs));
                 require(is_valid, item, "has an invalid count of failed jobs")?;
                 (item, self.failure_counts.0.insert(group, jobs).is_none())
             }
