@@ -13,15 +13,25 @@ const JOBS: u64 = 5000;
 /// A job that is on disk.
 const COLD: u64 = 3000;
 
-/// Reserves jobs as a worker does, and requires these, in order and intact. It keeps them, which needs no fsync.
+/// The number of reserves that are sent before their replies are read.
+const PIPELINED: usize = 50;
+
+/// Requires that a worker gets these jobs, in order and intact. It keeps them. A reserve that passes over a job is sent alone.
 #[track_caller]
 fn expect_reserves(worker: &mut Client, ids: impl IntoIterator<Item = u64>) {
-    for id in ids {
-        let (reply, body) = (worker.ask("reserve").expect("it is connected"), body(id));
-        assert!(
-            reply == format!("RESERVED {id} {}\r\n{body}", body.len()),
-            "job {id}: {reply:.60}"
-        );
+    let ids = Vec::from_iter(ids);
+    for consecutive in ids.chunk_by(|one, next| one + 1 == *next) {
+        let (first, rest) = consecutive.split_at(1);
+        for ids in std::iter::once(first).chain(rest.chunks(PIPELINED)) {
+            worker.send("reserve\r\n".repeat(ids.len()).as_bytes()).expect("it is connected");
+            for id in ids {
+                let (reply, body) = (worker.reply_line().expect("it is connected"), body(*id));
+                assert!(
+                    reply == format!("RESERVED {id} {}\r\n{body}", body.len()),
+                    "job {id}: {reply:.60}"
+                );
+            }
+        }
     }
 }
 
@@ -57,8 +67,8 @@ fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
     until_state(&mut worker, COLD, "buried");
     assert!(worker.ask("stats-job 3000").unwrap().contains("\nreserves: 0\n"));
     worker.expect("peek-buried", "INTERNAL_ERROR");
-    for command in ["kick 1", "reserve-job 3000"] {
-        worker.expect(command, if command == "kick 1" { "KICKED 1" } else { "INTERNAL_ERROR" });
+    for (command, reply) in [("kick 1", "KICKED 1"), ("reserve-job 3000", "INTERNAL_ERROR")] {
+        worker.expect(command, reply);
         worker.expect("reserve-with-timeout 0", "TIMED_OUT");
         until_state(&mut worker, COLD, "buried");
     }
@@ -80,9 +90,8 @@ fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
     client().expect("peek 5001", "INTERNAL_ERROR");
     client().expect("delete 5001", "DELETED");
     wait_until("the problem has outlasted the restart", PATIENCE, is_only_problem);
-    let pasted =
-        problems()[0]["fix"].as_str().unwrap().split('`').nth(1).unwrap().replace("ID", "3000");
-    machine.output(&format!("{} --yes -b data", pasted.strip_prefix("beanpole ").unwrap()));
+    assert!(problems()[0].to_string().contains("beanpole tube clear --id ID"));
+    machine.output("tube clear --id 3000 --yes -b data");
     wait_until("the problem ends", PATIENCE, || problems()[0].is_null());
     expect_reserves(&mut client(), without_cold(1..=JOBS));
 }
@@ -102,7 +111,7 @@ fn a_job_that_is_set_aside_can_be_kicked_once_a_restart_has_rebuilt_it() {
     wait_until("it asks for a restart", PATIENCE, || says("restart this server first"));
     server.kill();
     let _server = start();
-    wait_until("the job is readable", PATIENCE, || says("`beanpole tube kick --id ID`"));
+    wait_until("the job is readable", PATIENCE, || says("beanpole tube kick --id ID"));
     machine.output("tube kick --id 3000 --yes -b data");
     wait_until("the problem ends", PATIENCE, || !says("job 3000"));
     expect_reserves(&mut client(), 1..=JOBS);

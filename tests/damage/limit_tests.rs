@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs};
+use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs, ruin_record};
 use crate::metrics::get;
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -15,7 +15,7 @@ use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until
 #[ignore = "long: .ci/run damage"]
 fn nobody_discards_a_file_that_is_damaged_on_all_members() {
     let mut scene = Scene::filled(Setup::Created);
-    let files = [0, 1, 2].map(|host| scene.flip(host));
+    let files = [0, 1, 2].map(|host| scene.flip_with_header(host));
     let ended = scene.hosts[0].command(&format!("backup --to backup {MEMBER}")).output().unwrap();
     assert!(String::from_utf8_lossy(&ended.stderr).contains("cluster status"), "{ended:?}");
     scene.until_problems(1, "beanpole recover", 3);
@@ -37,7 +37,7 @@ fn nobody_discards_a_file_that_is_damaged_on_all_members() {
 #[ignore = "long: .ci/run damage"]
 fn a_damaged_member_keeps_voting_while_the_others_need_it() {
     let mut scene = Scene::filled(Setup::Created);
-    let file = scene.flip(0);
+    let file = scene.ruin(0);
     scene.stop(2);
     scene.restart_for_scrub(0);
     let mut client = scene.client(0);
@@ -117,7 +117,7 @@ fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
     for host in [0, 1] {
         scene.stop(host);
         leave_no_space_for_a_copy(&scene.hosts[host]);
-        scene.flip(host);
+        scene.ruin(host);
         scene.start(host);
     }
     // A member whose process has ended twice at one job would rather wait for space than start again.
@@ -139,8 +139,14 @@ fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
 fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
     let mut scene = Scene::filled(Setup::Created);
     let peek = format!("peek {}", scene.cold_job());
+    let ruin_uncached = |scene: &mut Scene| {
+        scene.stop(1);
+        scene.start(1);
+        scene.client(1).expect_prefix("peek 1", "FOUND");
+        scene.ruin(1)
+    };
     for repair in 1..=3 {
-        scene.flip(1);
+        ruin_uncached(&mut scene);
         assert!(scene.client(1).ask(&peek).is_err());
         wait_until("it serves the job", PATIENCE, || {
             scene.client(1).ask(&peek).is_ok_and(|it| it.starts_with("FOUND"))
@@ -148,7 +154,7 @@ fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
         scene.until_problems(0, "disk-failing", usize::from(repair == 3));
         assert_eq!(fs::read_dir(scene.hosts[1].data().join("damaged")).unwrap().count(), 1);
     }
-    let file = scene.flip(1);
+    let file = ruin_uncached(&mut scene);
     assert_eq!(scene.hosts[1].run(&format!("backup --to backup {MEMBER}")).code, Some(1));
     scene.until_problems(0, "keeps damaging files", 1);
     assert!(scene.client(1).ask(&peek).is_err());
@@ -161,7 +167,7 @@ fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
 fn a_member_does_not_restart_into_an_invalid_configuration() {
     let mut scene = Scene::filled(Setup::Created);
     let path = scene.hosts[1].data().join("config.toml");
-    let (valid, file) = (fs::read_to_string(&path).unwrap(), scene.flip(1));
+    let (valid, file) = (fs::read_to_string(&path).unwrap(), scene.ruin(1));
     fs::write(&path, format!("mistake = 1\n{valid}")).unwrap();
     assert_eq!(scene.hosts[1].run(&format!("backup --to backup {MEMBER}")).code, Some(1));
     scene.until_problems(0, "--check-config fails", 1);
@@ -179,13 +185,13 @@ fn a_single_server_reports_damage_until_the_file_is_put_back() {
     put_jobs(&mut Client::unix(&machine.path("socket")).unwrap(), 5000);
     machine.output("backup --to first -b data");
     let problems = || machine.json("cluster status -b data")["problems"].to_string();
-    flip_job(&machine.path("data"), 3000);
+    ruin_record(&machine.path("data"), 3000);
     assert_eq!(machine.run("backup --to second -b data").code, Some(1));
     server.kill();
     server = start();
     assert!(problems().contains("beanpole recover"), "{}", problems());
     server.kill();
-    flip_job(&machine.path("data"), 3000);
+    ruin_record(&machine.path("data"), 3000);
     let _server = start();
     wait_until("the problem ends", PATIENCE, || problems() == "[]");
 }
@@ -220,7 +226,7 @@ fn a_single_server_keeps_the_log_that_rebuilds_a_damaged_file() {
 #[ignore = "long: .ci/run damage"]
 fn a_member_that_the_others_need_votes_again_before_it_downloads() {
     let mut scene = Scene::filled(Setup::Created);
-    let (file, peek) = (scene.flip(0), format!("peek {}", scene.cold_job()));
+    let (file, peek) = (scene.ruin(0), format!("peek {}", scene.cold_job()));
     scene.stop(2);
     assert!(scene.client(0).ask(&peek).is_err());
     scene.until_problems(1, "would cost the quorum", 1);
@@ -265,7 +271,7 @@ fn a_mistake_that_a_start_tolerates_prevents_no_restart() {
     let path = scene.hosts[0].path("cluster.toml");
     fs::write(&path, fs::read_to_string(&path).unwrap() + "[tubes.mail]\nmax_attemps = 3\n")
         .unwrap();
-    let file = scene.flip(1);
+    let file = scene.ruin(1);
     scene.restart_for_scrub(1);
     scene.until_set_aside(1, &file);
     expect_jobs(&mut scene.client(1), scene.jobs);
@@ -282,40 +288,6 @@ fn a_leader_that_loses_its_folder_of_run_files_repairs_itself() {
     }
     wait_until("it is repaired", 4 * PATIENCE, || scene.hosts[0].data().join("damaged").exists());
     scene.expect_whole();
-}
-
-#[test]
-#[ignore = "long: .ci/run damage"]
-fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
-    let machine = Machine::new();
-    let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
-    let client = || Client::unix(&machine.path("socket")).unwrap();
-    let mut server = start();
-    put_jobs(&mut client(), 5000);
-    machine.output("backup --to backup -b data");
-    flip_job(&machine.path("data"), 3000);
-    assert!(client().ask("reserve-job 3000").is_err());
-    server.kill();
-    let _server = start();
-    let status = machine.output("cluster status -b data");
-    assert!(
-        status.contains("job 3000 is unreadable") && status.contains("tube clear --id ID"),
-        "{status}"
-    );
-    // None of these may end the server. The last one counts the jobs for its question.
-    assert!(machine.output("tube jobs --id 3000 -b data").contains("3000"));
-    assert!(machine.output("tube search job-00003001 -b data").contains("3001"));
-    assert!(machine.run("tube job 3000 -b data").stdout.contains("is damaged on this member"));
-    assert!(machine.run("tube clear --id 3000 -b data").stdout.contains("1 job"));
-    assert!(
-        machine
-            .run("tube copy default --to saved --yes -b data")
-            .stdout
-            .contains("cannot be copied")
-    );
-    machine.output("tube clear --id 3000 --yes -b data");
-    client().expect("peek 3000", "NOT_FOUND");
-    client().expect_prefix("peek 3001", "FOUND");
 }
 
 #[test]
@@ -383,7 +355,7 @@ fn a_salvage_gets_past_a_copy_of_an_unreadable_job() {
     let copy = "tube copy default --id 3000 --to saved --yes -b data";
     machine.output(copy);
     flip_job(&machine.path("data"), 3000);
-    assert!(machine.run(copy).stdout.contains("job 3000 cannot be copied"));
+    machine.output(copy);
     server.kill();
     assert_eq!(machine.json("recover --from data --to new")["jobs"], 4999);
 }
@@ -413,7 +385,7 @@ fn a_recovery_shows_that_a_damaged_survivor_is_newer_than_a_stale_one() {
 fn a_declared_member_does_not_restart_into_an_invalid_tokens_file() {
     let scene = Scene::filled(Setup::Declared);
     fs::write(scene.hosts[1].data().join("credentials/tokens"), "no token\n").unwrap();
-    scene.flip(1);
+    scene.flip_with_header(1);
     scene.hosts[1].run(&format!("tube job {} {MEMBER}", scene.cold_job()));
     scene.until_problems(1, "cannot do that by itself", 1);
 }

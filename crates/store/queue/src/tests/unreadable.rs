@@ -13,7 +13,7 @@ fn a_job_that_is_given_back_is_no_attempt_and_lets_the_others_pass() {
          1 give-back 1 repeated
          ? stats-job 1 state reserves releases = delayed 0 0
          1 reserve = 1 RESERVED 2 b
-         2 reserve = 2 waiting
+         2 reserve = 2 waits
          +4999
          +1 = 2 RESERVED 1 a",
     );
@@ -24,7 +24,7 @@ fn a_wait_behind_a_job_that_is_given_back_ends() {
     play(
         "9 put 0 0 60 a = 9 INSERTED 1
          1 reserve = 1 RESERVED 1 a
-         1 reserve = 1 waiting
+         1 reserve = 1 waits
          1 give-back 1 = 1 DEADLINE_SOON
          ? stats-job 1 state = delayed",
     );
@@ -41,7 +41,7 @@ fn a_leased_session_repeats_the_reserve_under_its_number() {
          1#1 reserve = 1 RESERVED 2 b
          1 give-back 2 repeated
          2 resume A 10000 0 = 2 resumed turn 0 last 0 waiting -, 1 detached
-         2#1 reserve = 2 waiting
+         2#1 reserve = 2 waits
          +5000 = 2 RESERVED 1 a
          1 give-back 1 repeated
          2 give-back 1
