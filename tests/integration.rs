@@ -39,6 +39,8 @@ mod demo;
 #[cfg(feature = "all-tests")]
 mod disaster;
 #[cfg(feature = "all-tests")]
+mod draining;
+#[cfg(feature = "all-tests")]
 mod early;
 #[cfg(feature = "all-tests")]
 mod fence;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use beanpole_testbed::FileSystem;
+
 use crate::support::{LoopDisk, alone, left_out};
 
 /// A mounted disk. Unmounted when dropped.
@@ -32,7 +34,7 @@ pub(super) fn with_small_disk(bytes: u64, what: &str, test: impl FnOnce(&SmallDi
 
 /// Like [`with_small_disk`], with btrfs.
 pub(super) fn with_small_btrfs(bytes: u64, what: &str, test: impl FnOnce(&SmallDisk)) {
-    with_disk(|| LoopDisk::mount_btrfs(bytes), what, test);
+    with_disk(|| LoopDisk::mount_with(FileSystem::Btrfs, bytes), what, test);
 }
 
 fn with_disk(

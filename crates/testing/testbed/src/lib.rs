@@ -12,6 +12,7 @@ mod client;
 pub mod clock;
 mod cluster;
 mod command;
+mod file_system;
 mod glutton;
 mod loop_disk;
 pub mod manual;
@@ -38,6 +39,7 @@ pub use cluster::{
 };
 pub use cluster::{Machine, Site, enter_network};
 pub use command::{join_token, run};
+pub use file_system::FileSystem;
 pub use glutton::Glutton;
 pub use loop_disk::LoopDisk;
 pub use neighbor::{Neighbor, anonymous_mib};

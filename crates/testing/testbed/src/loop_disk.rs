@@ -1,18 +1,19 @@
-//! A file system for a test: ext4 or btrfs in a file, mounted through a loop device.
+//! A file system for a test: usually ext4 in a file, mounted through a loop device.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs, syncfs};
 use tempfile::TempDir;
 
-use super::run;
+use super::file_system::{FileSystem, mount_image};
+use super::{Process, Random, run};
 
 /// `FS_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`: from then on, neither data nor journal is written.
 /// This is Python, because an ioctl is unsafe code in Rust.
@@ -24,10 +25,20 @@ fcntl.ioctl(fd, 0x8004587d, struct.pack('I', 2))";
 const ROOM_FILLED_BY_WRITES: u64 = 4 << 20;
 /// How often [`LoopDisk::keep_full`] takes space that has become free.
 const TAKEN_UP_EVERY: Duration = Duration::from_millis(50);
+/// How often the file of [`LoopDisk::keep_filling`] grows.
+const GROWS_PER_SECOND: u32 = 200;
+
+/// What fills a disk. No file system can compress it.
+static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut random = Random::new(0);
+    (0..1 << 17).flat_map(|_| random.bits().to_le_bytes()).collect()
+});
 
 /// A mounted file system. Unmounted when dropped.
 #[derive(Debug)]
 pub struct LoopDisk {
+    /// The process that serves a FUSE file system.
+    daemon: Option<Process>,
     scratch: TempDir,
     mount_point: PathBuf,
     /// Locked while the file system is mounted again, and while the occupant writes.
@@ -49,29 +60,23 @@ impl LoopDisk {
     ///
     /// What this machine or this user lacks.
     pub fn mount(bytes: u64) -> Result<Self, String> {
-        // No blocks are reserved for root, because the server may run as root.
-        Self::mount_made_by(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]), bytes)
+        Self::mount_with(FileSystem::Ext4, bytes)
     }
 
-    /// Like [`Self::mount`], with btrfs, which needs free space even to overwrite a file.
+    /// Like [`Self::mount`], with another file system than ext4.
     ///
     /// # Errors
     ///
     /// What this machine or this user lacks.
-    pub fn mount_btrfs(bytes: u64) -> Result<Self, String> {
-        Self::mount_made_by(Command::new("mkfs.btrfs").arg("-q"), bytes)
-    }
-
-    fn mount_made_by(mkfs: &mut Command, bytes: u64) -> Result<Self, String> {
+    pub fn mount_with(kind: FileSystem, bytes: u64) -> Result<Self, String> {
         let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mount_point = scratch.path().join("mounted");
         let (mount, occupant) = (Arc::default(), Mutex::default());
-        let disk = Self { scratch, mount_point, mount, occupant };
+        let mut disk = Self { daemon: None, scratch, mount_point, mount, occupant };
         let file = File::create(disk.image()).map_err(|error| error.to_string())?;
         file.set_len(bytes).map_err(|error| error.to_string())?;
         fs::create_dir(&disk.mount_point).map_err(|error| error.to_string())?;
-        run(mkfs.arg(disk.image()))?;
-        disk.mount_image()?;
+        disk.daemon = kind.make(&disk.image(), bytes, &disk.mount_point)?;
         Ok(disk)
     }
 
@@ -108,7 +113,7 @@ impl LoopDisk {
         let renewed =
             fs::remove_dir(&self.mount_point).and_then(|()| fs::create_dir(&self.mount_point));
         renewed.map_err(|error| error.to_string())?;
-        self.mount_image()
+        mount_image(&self.image(), &self.mount_point)
     }
 
     /// Takes all free space, once: files that are removed later make space again.
@@ -117,7 +122,7 @@ impl LoopDisk {
     ///
     /// Any error but a full disk.
     pub fn fill(&self) -> Result<(), String> {
-        let said = |error: std::io::Error| format!("cannot fill the disk: {error}");
+        let said = |error: io::Error| format!("cannot fill the disk: {error}");
         let mut file = File::create(self.filler()).map_err(said)?;
         // Allocating is faster than writing. The server may use some of the space meanwhile, so the rest is
         // written.
@@ -135,12 +140,31 @@ impl LoopDisk {
     /// As [`fill`](Self::fill).
     pub fn keep_full(&self) -> Result<(), String> {
         self.fill()?;
-        let occupant = Occupant::start(self.filler(), self.mount.clone());
-        *self.occupant.lock().unwrap_or_else(PoisonError::into_inner) = Some(occupant);
+        self.occupy(TAKEN_UP_EVERY, take_up);
         Ok(())
     }
 
-    /// Frees the space that [`fill`](Self::fill) and [`keep_full`](Self::keep_full) have taken.
+    /// Appends up to 200 MB per second to a file, as a program does to its log, and keeps trying when the disk is full, until
+    /// [`drain`](Self::drain).
+    pub fn keep_filling(&self, bytes_per_second: u32) {
+        let piece = &NOISE[..(bytes_per_second / GROWS_PER_SECOND) as usize];
+        self.occupy(Duration::from_secs(1) / GROWS_PER_SECOND, move |file| {
+            // Some file systems refuse a write as a whole.
+            file.write_all(piece)
+                .or_else(|_| piece.chunks(4096).try_for_each(|it| file.write_all(it)))
+        });
+    }
+
+    fn occupy(
+        &self,
+        pause: Duration,
+        write: impl Fn(&mut File) -> io::Result<()> + Send + 'static,
+    ) {
+        let occupant = Occupant::start(self.filler(), self.mount.clone(), pause, write);
+        *self.occupant.lock().unwrap_or_else(PoisonError::into_inner) = Some(occupant);
+    }
+
+    /// Frees the space that [`fill`](Self::fill) and its relatives have taken.
     ///
     /// # Errors
     ///
@@ -158,7 +182,12 @@ impl LoopDisk {
         }
     }
 
-    fn free_bytes(&self) -> Result<u64, String> {
+    /// The free space that the file system reports.
+    ///
+    /// # Errors
+    ///
+    /// The error of the system.
+    pub fn free_bytes(&self) -> Result<u64, String> {
         let found = statvfs(&self.mount_point).map_err(|error| error.to_string())?;
         Ok(found.f_bavail * found.f_frsize)
     }
@@ -170,24 +199,25 @@ impl LoopDisk {
     fn image(&self) -> PathBuf {
         self.scratch.path().join("image")
     }
-
-    fn mount_image(&self) -> Result<(), String> {
-        run(Command::new("mount").args(["-o", "loop"]).arg(self.image()).arg(&self.mount_point))
-    }
 }
 
 impl Occupant {
-    fn start(filler: PathBuf, mount: Arc<Mutex<()>>) -> Self {
+    fn start(
+        filler: PathBuf,
+        mount: Arc<Mutex<()>>,
+        pause: Duration,
+        write: impl Fn(&mut File) -> io::Result<()> + Send + 'static,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 let mounted = mount.lock().unwrap_or_else(PoisonError::into_inner);
                 // This fails if the disk is full, or has lost power. The next round tries again.
-                let opened = File::options().append(true).open(&filler);
-                drop(opened.and_then(|mut file| take_up(&mut file)));
+                let opened = File::options().create(true).append(true).open(&filler);
+                drop(opened.and_then(|mut file| write(&mut file)));
                 drop(mounted);
-                thread::sleep(TAKEN_UP_EVERY);
+                thread::sleep(pause);
             }
         });
         Self { stop, thread: Some(thread) }
@@ -205,11 +235,10 @@ impl Drop for Occupant {
 }
 
 /// Writes until the disk is full.
-fn take_up(file: &mut File) -> std::io::Result<()> {
+fn take_up(file: &mut File) -> io::Result<()> {
     for size in [1 << 20, 4096, 1] {
-        let piece = vec![1; size];
         loop {
-            match file.write_all(&piece).and_then(|()| file.sync_all()) {
+            match file.write_all(&NOISE[..size]).and_then(|()| file.sync_all()) {
                 Ok(()) => {}
                 Err(error) if error.kind() == ErrorKind::StorageFull => break,
                 Err(error) => return Err(error),
@@ -226,6 +255,9 @@ impl Drop for LoopDisk {
     fn drop(&mut self) {
         drop(self.occupant.lock().unwrap_or_else(PoisonError::into_inner).take());
         // A lazy unmount completes when the last process has closed its files. An error here cannot be handled.
-        drop(run(Command::new("umount").arg("-l").arg(&self.mount_point)));
+        // ZFS is mounted on top of a bind mount.
+        for _ in 0..=usize::from(self.daemon.take().is_some()) {
+            drop(run(Command::new("umount").arg("-l").arg(&self.mount_point)));
+        }
     }
 }

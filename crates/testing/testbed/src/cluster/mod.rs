@@ -238,7 +238,8 @@ impl Cluster {
         if let Some((_, elsewhere)) = self.options.apart.as_ref().filter(|(it, _)| *it == place) {
             member::lay_data_elsewhere(&home, elsewhere);
         }
-        let disk = self.options.disk_size.map(LoopDisk::mount).transpose()?;
+        let mount = |bytes| LoopDisk::mount_with(self.options.file_system, bytes);
+        let disk = self.options.disk_size.map(mount).transpose()?;
         if let Some(disk) = &disk {
             member::lay_data_elsewhere(&home, &disk.path().join("data"));
         }

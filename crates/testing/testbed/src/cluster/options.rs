@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::Way;
+use crate::FileSystem;
 
 /// The size of a log segment in tests, bytes.
 const SEGMENT_SIZE: u32 = 2 * 1024 * 1024;
@@ -30,6 +31,8 @@ pub struct ClusterOptions {
     /// If set, each member has its own disk of this size, bytes. It can lose power and be filled. Its image
     /// is a sparse temporary file.
     pub disk_size: Option<u64>,
+    /// The file system of those disks.
+    pub file_system: FileSystem,
     /// Whether the network between members can be cut.
     pub has_cables: bool,
     /// The quality of the network between members. Needs cables, unless it is the default.
@@ -67,6 +70,7 @@ impl ClusterOptions {
             place: None,
             apart: None,
             disk_size: None,
+            file_system: FileSystem::default(),
             has_cables: false,
             distance: Way::default(),
             has_clocks: false,

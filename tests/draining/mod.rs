@@ -1,0 +1,8 @@
+//! Workers finish all jobs on a disk that another program keeps full, on real file systems.
+
+mod ledger;
+mod outdated_tests;
+mod servers;
+mod size_tests;
+mod table_tests;
+mod worker;

@@ -1,0 +1,85 @@
+//! The disk space that a queue needs without any other program.
+
+use std::path::Path;
+use std::time::Duration;
+
+use beanpole_testbed::FileSystem;
+
+use super::ledger::Ledger;
+use super::servers::Servers;
+use super::worker::Worker;
+use crate::support::{LoopDisk, Machine, Server, ServerOptions, Target, alone, left_out, now};
+
+const BODY_BYTES: usize = 60_000;
+const BATCH: usize = 10;
+
+#[test]
+#[ignore = "long: .ci/run draining"]
+fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
+    const BURST_BYTES: usize = 400_000_000;
+    let _alone = alone();
+    let mut worker = match Servers::start(1, (FileSystem::Ext4, 8 << 30), &[]) {
+        Ok(servers) => Worker::new(servers, (BATCH, BODY_BYTES), 0),
+        Err(why) => return left_out(&format!("the fault full-disk: {why}")),
+    };
+    let free_mib =
+        |worker: &Worker| worker.servers.disks().next().unwrap().free_bytes().unwrap() >> 20;
+    let before = free_mib(&worker);
+    (0..BURST_BYTES / BODY_BYTES / BATCH).for_each(|_| assert_eq!(worker.put(), Ok(BATCH)));
+    let peak = before - free_mib(&worker);
+    worker.drain().unwrap();
+    let (finished, kept) = (now(), || before.saturating_sub(free_mib(&worker)));
+    while kept() > (BURST_BYTES as u64 / 4) >> 20 {
+        assert!(now() < finished + Duration::from_secs(60), "{} of {peak} MiB are kept", kept());
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    println!("| After a burst | {peak} MiB | {} MiB after {:.0?} |", kept(), now() - finished);
+}
+
+#[test]
+#[ignore = "long: .ci/run draining"]
+fn a_new_directory_is_refused_unless_it_can_be_drained_with_the_least_memory() {
+    const JOBS: usize = 660;
+    let (_alone, host) = (alone(), Machine::new());
+    let mut ledger = Ledger::new(BODY_BYTES);
+    let mut old = start(&host.path("old"), "1G");
+    let mut client = old.connect();
+    for id in 1..=JOBS {
+        client.send(&ledger.put().1).unwrap();
+        assert_eq!(client.reply_line().unwrap(), format!("INSERTED {id}"));
+    }
+    host.output("backup -b old --to backup");
+    old.kill();
+    for command in ["restore --from backup --data-dir", "recover --from old --to"] {
+        let is_made = [50, 60, 80, 100, 130, 400].map(|mib| {
+            let disk = match LoopDisk::mount(mib << 20) {
+                Ok(disk) => disk,
+                Err(why) => {
+                    left_out(&format!("the fault full-disk: {why}"));
+                    return None;
+                }
+            };
+            let data = disk.path().join("data");
+            let ended = host.run(&format!("{command} {}", data.display()));
+            println!("| {command} | {mib} MiB | exit code {:?} |", ended.code);
+            if ended.code != Some(0) {
+                assert!(ended.code == Some(1) && ended.stderr.contains("space"), "{ended:?}");
+                assert!(!data.join("checkpoints").exists() && !data.join("identity").exists());
+                return Some(false);
+            }
+            let servers = Servers::Single(Box::new(start(&data, "96M")), disk);
+            let mut worker = Worker::new(servers, (BATCH, BODY_BYTES), 0);
+            (0..JOBS).for_each(|_| worker.ledger.restored());
+            let released = (1..200).try_for_each(|priority| worker.release(priority, 200));
+            let drained = released.and_then(|()| worker.drain());
+            assert_eq!(drained, Ok(()), "{}", worker.servers.logs());
+            Some(true)
+        });
+        assert!(is_made[0] != Some(true) && is_made[5] != Some(false), "{command}: {is_made:?}");
+    }
+}
+
+fn start(data: &Path, memory: &str) -> Server {
+    let (flags, data) = (vec!["--memory".to_owned(), memory.to_owned()], Some(data.to_owned()));
+    Server::start(Target::Beanpole, ServerOptions { flags, data, ..Default::default() })
+}
