@@ -67,8 +67,7 @@ fn poison(data: &Path) -> u64 {
 fn drop_a_record(dir: &Path) {
     let (dir, background) = (dir.join("checkpoints"), background());
     let cluster = checkpoint::any_cluster(&RealDisk, &dir).expect("there is a checkpoint");
-    let all =
-        Checkpoints::open(Arc::new(RealDisk), &dir, background.handle(), None).expect("it exists");
+    let all = Checkpoints::open(Arc::new(RealDisk), &dir, background.handle()).expect("it exists");
     let index = all.list().expect("it exists")[0];
     let mut reader = all.read(cluster, index).expect("it is valid");
     fs::remove_file(all.path(index)).expect("it exists");

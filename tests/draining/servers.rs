@@ -86,7 +86,6 @@ impl Servers {
     pub(super) fn revive(&mut self) -> Result<usize, String> {
         let ended = Vec::from_iter((0..self.count()).filter_map(|it| Some((it, self.ended(it)?))));
         for (member, status) in &ended {
-            eprintln!("server {} has ended with {status}:\n{}", member + 1, self.logs());
             if status.code().is_some_and(|code| FINAL_CODES.contains(&code)) {
                 return Err(format!("server {} has ended with {status}", member + 1));
             }

@@ -50,6 +50,7 @@ fn a_new_directory_is_refused_unless_it_can_be_drained_with_the_least_memory() {
     }
     host.output("backup -b old --to backup");
     old.kill();
+    std::fs::remove_file(host.path("old/identity")).unwrap();
     for command in ["restore --from backup --data-dir", "recover --from old --to"] {
         let is_made = [50, 60, 80, 100, 130, 400].map(|mib| {
             let disk = match LoopDisk::mount(mib << 20) {

@@ -32,6 +32,17 @@ struct Work {
     kills: usize,
     /// The filler begins after at least this part of the puts, in percent.
     filled_from: usize,
+    filler: Filler,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Filler {
+    /// It takes all space that is ever freed.
+    Endless,
+    /// It stops when the disk is full, and keeps its file.
+    Stops,
+    /// It is endless, but its file is removed once the queue is blocked.
+    Removed,
 }
 
 /// Its releases write about 25 MB of log.
@@ -44,6 +55,7 @@ const SMALL: Work = Work {
     releases: (600, 200),
     kills: 5,
     filled_from: 10,
+    filler: Filler::Endless,
 };
 
 /// Ten times the memory.
@@ -56,6 +68,7 @@ const LARGE: Work = Work {
     releases: (300, 200),
     kills: 5,
     filled_from: 96,
+    filler: Filler::Endless,
 };
 
 /// Nothing but releases, each in a write of its own, and no restart that could free anything.
@@ -64,6 +77,13 @@ const RELEASES: Work =
 
 const SEGMENTS: Work =
     Work { name: "segments", flags: &["-s", "1M"], releases: (0, 0), ..RELEASES };
+
+/// ZFS needs free space even to overwrite a file, so an endless filler can block the queue. A full `zfs-fuse` also takes seconds
+/// for a write, so there are few batches.
+fn on_zfs(work: Work) -> [Work; 2] {
+    let few = Work { batch: work.jobs / 20, releases: (5, 200), kills: 2, filled_from: 96, ..work };
+    [Work { filler: Filler::Stops, ..few }, Work { filler: Filler::Removed, ..few }]
+}
 
 #[test]
 #[ignore = "long: .ci/run draining"]
@@ -75,11 +95,16 @@ fn workers_finish_all_jobs_while_another_program_keeps_the_disk_full() {
         Work { jobs: number_from_environment("BEANPOLE_JOBS").unwrap_or(LARGE.jobs), ..LARGE };
     let kinds = [(SMALL, 1), (SMALL, 3), (large, 1), (large, 3)];
     let cases = kinds.into_iter().flat_map(|kind| FileSystem::ALL.map(|it| (it, kind)));
+    let cases = cases.flat_map(|(file_system, (work, members))| {
+        let works = if file_system == FileSystem::Zfs { on_zfs(work).to_vec() } else { vec![work] };
+        works.into_iter().map(move |work| (file_system, (work, members)))
+    });
     let cases = cases.chain([RELEASES, SEGMENTS].map(|work| (FileSystem::Ext4, (work, 1))));
-    println!("BEANPOLE_SEED={seed}\n| File system | Servers | Work | Seconds | Result |");
+    println!("BEANPOLE_SEED={seed}\n| File system | Servers | Work | Filler | Seconds | Result |");
     let (mut ran, mut failed) = (0, Vec::new());
     for (place, (file_system, (work, members))) in (0..).zip(cases) {
-        let name = format!("{file_system:?} | {members} | {}", work.name).to_lowercase();
+        let name = format!("{file_system:?} | {members} | {} | {:?}", work.name, work.filler)
+            .to_lowercase();
         let has = |word| name.split(' ').any(|it| it == word);
         if !wanted.split(',').any(|words| words.split_whitespace().all(has)) {
             continue;
@@ -111,19 +136,24 @@ fn play(worker: &mut Worker, work: Work) -> Result<String, String> {
     let (puts, (releases, tubes)) = (work.jobs / work.batch, work.releases);
     let (random, first) = (&mut worker.random, puts * work.filled_from / 100);
     let filled_at = first + random.index(puts - first + releases / 8 + 1);
-    let is_gradual = random.once_in(2) || work.kills == 0;
+    let is_gradual = work.filler == Filler::Endless && (random.once_in(2) || work.kills == 0);
     let killed_at = BTreeSet::from_iter((0..work.kills).map(|_| random.index(2 * puts + releases)));
     let mut accepted = 0;
+    worker.may_free_disks = work.filler == Filler::Removed;
     for step in 0.. {
         if step == filled_at {
-            fill(&worker.servers, is_gradual)?;
+            fill(&worker.servers, work.filler, is_gradual)?;
         }
         // A quick worker would be done before a gradual filler.
-        if step == filled_at.max(puts) {
+        if is_gradual && step == filled_at.max(puts) {
             wait("the disks are not full", || Ok(are_full(&worker.servers)))?;
         }
         worker.must_kill |= killed_at.contains(&step);
         match step {
+            _ if step < puts.min(filled_at) => wait("puts are refused before the filler", || {
+                accepted += worker.put()?;
+                Ok(accepted >= (step + 1) * work.batch)
+            })?,
             _ if step < puts => accepted += worker.put()?,
             _ if step < puts + releases => worker.release(step, tubes)?,
             _ if worker.delete()? => {}
@@ -133,18 +163,21 @@ fn play(worker: &mut Worker, work: Work) -> Result<String, String> {
     worker.drain()?;
     recover(worker)?;
     let how = if is_gradual { "gradually" } else { "at once" };
+    let blocked = if worker.has_freed_disks { "; blocked until space was freed" } else { "" };
     Ok(format!(
-        "{accepted} jobs finished; filled {how} at step {filled_at}; {} exits",
+        "{accepted} jobs finished; filled {how} at step {filled_at}; {} exits{blocked}",
         worker.exits
     ))
 }
 
-fn fill(servers: &Servers, is_gradual: bool) -> Result<(), String> {
+fn fill(servers: &Servers, filler: Filler, is_gradual: bool) -> Result<(), String> {
     for disk in servers.disks() {
         if !is_gradual {
             disk.fill()?;
         }
-        disk.keep_filling(FILLED_BYTES_PER_SECOND);
+        if filler != Filler::Stops {
+            disk.keep_filling(FILLED_BYTES_PER_SECOND);
+        }
     }
     Ok(())
 }

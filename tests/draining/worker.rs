@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::ledger::{Fate, Ledger};
 use super::servers::Servers;
-use crate::support::{Client, PATIENCE, Random, now};
+use crate::support::{Client, LoopDisk, PATIENCE, Random, now};
 
 /// The queue counts as blocked if a batch makes no progress for this long.
 pub(super) const BLOCKED_AFTER: Duration = Duration::from_secs(90);
@@ -21,6 +21,9 @@ pub(super) struct Worker {
     pub(super) random: Random,
     /// A server is killed during one of the next batches.
     pub(super) must_kill: bool,
+    /// Whether the fillers' files may be removed when the queue is blocked, and whether they were.
+    pub(super) may_free_disks: bool,
+    pub(super) has_freed_disks: bool,
     /// How often a server has ended by itself.
     pub(super) exits: usize,
     batch: usize,
@@ -39,7 +42,17 @@ type Attempt<T> = Result<T, Trouble>;
 impl Worker {
     pub(super) fn new(servers: Servers, (batch, body_bytes): (usize, usize), seed: u64) -> Self {
         let (ledger, random) = (Ledger::new(body_bytes), Random::new(seed));
-        Self { servers, ledger, random, must_kill: false, exits: 0, batch, client: None }
+        Self {
+            servers,
+            ledger,
+            random,
+            must_kill: false,
+            may_free_disks: false,
+            has_freed_disks: false,
+            exits: 0,
+            batch,
+            client: None,
+        }
     }
 
     /// Returns the number of accepted jobs.
@@ -110,6 +123,10 @@ impl Worker {
                 Err(Trouble::Fault(why)) => return Err(why),
                 Err(Trouble::Interrupted) => self.client = None,
             }
+            if self.may_free_disks && now() + BLOCKED_AFTER >= deadline + PATIENCE {
+                self.servers.disks().try_for_each(LoopDisk::drain)?;
+                self.has_freed_disks = true;
+            }
             thread::sleep(RETRY_PAUSE);
             self.exits += self.servers.revive()?;
         }
@@ -123,11 +140,11 @@ impl Worker {
         for _ in 0..self.batch {
             let reply = self.expect(&["RESERVED ", "TIMED_OUT"])?;
             let (line, body) =
-                reply.split_at(reply.iter().position(|it| *it == b'\n').unwrap() + 1);
+                reply.split_at(reply.iter().position(|it| *it == b'\n').expect("a line") + 1);
             if let Some(id) = String::from_utf8_lossy(line).split(' ').nth(1) {
                 let number =
                     self.ledger.received(&body[..body.len() - 2]).map_err(Trouble::Fault)?;
-                jobs.push((id.parse().unwrap(), number));
+                jobs.push((id.parse().expect("an id"), number));
             }
         }
         Ok(jobs)
@@ -136,7 +153,7 @@ impl Worker {
     /// The jobs of a lost connection are released a moment later.
     fn expect_empty(&mut self) -> Attempt<()> {
         self.send(b"stats\r\n")?;
-        let stats = String::from_utf8(self.expect(&["OK "])?).unwrap();
+        let stats = String::from_utf8(self.expect(&["OK "])?).expect("it is text");
         let has_none = |state| stats.contains(&format!("current-jobs-{state}: 0\n"));
         let is_empty = ["ready", "reserved", "delayed", "buried"].into_iter().all(has_none);
         is_empty.then_some(()).ok_or(Trouble::Interrupted)

@@ -149,12 +149,12 @@ fn a_member_installs_the_copy_that_a_release_has_downloaded_for_its_repair() {
 }
 
 #[test]
-fn the_data_of_a_full_disk_is_complete_and_gets_its_reserves_back() {
+fn the_data_of_a_full_disk_is_complete_and_comes_to_own_its_space() {
     for left in left("full") {
-        let reserves = ["reserve", "wal/reserve"].map(|name| left.data(1).join(name));
-        assert!(!reserves.iter().any(|it| it.exists()), "{}", left.name);
+        let spares = ["spare-1", "spare-2"].map(|name| left.data(1).join("checkpoints").join(name));
+        assert!(!spares.iter().any(|it| it.exists()), "{}", left.name);
         let server = left.look(left.server());
-        wait_until("both reserves are back", PATIENCE, || reserves.iter().all(|it| it.exists()));
+        wait_until("it has both spares", PATIENCE, || spares.iter().all(|it| it.exists()));
         left.take_all(server);
     }
 }

@@ -5,12 +5,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::Signal;
-
 use super::disk::{SmallDisk, with_small_btrfs, with_small_disk};
-use crate::support::{
-    Client, Machine, PATIENCE, Server, ServerOptions, Target, now, wait_for_log, wait_until,
-};
+use crate::support::{Client, Machine, PATIENCE, Server, ServerOptions, Target, now, wait_for_log};
 
 const DISK_BYTES: u64 = 64 << 20;
 const BODY: [u8; 10_000] = [b'x'; 10_000];
@@ -128,8 +124,8 @@ fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
     });
 }
 
-/// Leaves two checkpoints, and so many jobs that the next one is larger than the reserve for it.
-fn outgrow_the_reserve(client: &mut Client, disk: &SmallDisk) -> BTreeSet<u64> {
+/// Leaves two checkpoints, and so many jobs that the next one is much larger.
+fn outgrow_two_checkpoints(client: &mut Client, disk: &SmallDisk) -> BTreeSet<u64> {
     let mut jobs = BTreeSet::new();
     for count in [400, 1] {
         put_until_taken(client, &mut jobs, count);
@@ -144,9 +140,10 @@ fn outgrow_the_reserve(client: &mut Client, disk: &SmallDisk) -> BTreeSet<u64> {
 fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
-        let jobs = outgrow_the_reserve(&mut server.connect(), disk);
+        let jobs = outgrow_two_checkpoints(&mut server.connect(), disk);
         let checkpoints = std::fs::read_dir(disk.data().join("checkpoints")).unwrap().flatten();
-        let newest = checkpoints.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+        let kept = checkpoints.filter(|it| it.file_name().to_str().unwrap().starts_with("check"));
+        let newest = kept.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
         std::fs::write(newest.path(), b"damaged").unwrap();
         disk.fill();
         wait_for_log(|| server.log(), "no checkpoint could be made");
@@ -155,17 +152,6 @@ fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
         server.restart();
         expect_jobs(&mut server.connect(), &jobs);
     });
-}
-
-/// Fills the disk once the reserve for checkpoints has grown beyond its minimum. The server is paused meanwhile, or the
-/// filler would also take the space that the server frees when it notices the full disk.
-fn fill_once(server: &Server, disk: &SmallDisk) {
-    let reserve = disk.data().join("reserve");
-    let has_grown = || reserve.metadata().is_ok_and(|it| it.len() > 2_000_000);
-    wait_until("the reserve grows", PATIENCE, has_grown);
-    server.signal(Signal::STOP).expect("it runs");
-    disk.fill();
-    server.signal(Signal::CONT).expect("it runs");
 }
 
 /// Writes about 40 kB of log per round, and changes no job. Long names do that as quickly as hours of workers that only
@@ -184,8 +170,8 @@ fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
         let mut client = server.connect();
-        let jobs = outgrow_the_reserve(&mut client, disk);
-        fill_once(&server, disk);
+        let jobs = outgrow_two_checkpoints(&mut client, disk);
+        disk.fill();
         write_log(&server, &mut client, 500);
         expect_the_rest_works(&mut client, 1);
         expect_jobs(&mut client, &jobs);
@@ -203,7 +189,7 @@ fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
         let mut client = server.connect();
         let mut jobs = BTreeSet::new();
         put_until_taken(&mut client, &mut jobs, 200);
-        fill_once(&server, disk);
+        disk.fill();
         // This first one frees nothing, because the log still has only one segment.
         wait_for_log(|| server.log(), "checkpoint index=");
         write_log(&server, &mut client, 500);
@@ -216,7 +202,7 @@ fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
 fn a_restarted_server_gives_up_its_older_checkpoint_too() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
-        let jobs = outgrow_the_reserve(&mut server.connect(), disk);
+        let jobs = outgrow_two_checkpoints(&mut server.connect(), disk);
         server.kill();
         disk.fill();
         server.restart();
@@ -236,7 +222,7 @@ fn workers_get_the_space_of_a_checkpoint_that_does_not_fit() {
         put_until_taken(&mut client, &mut jobs, 400);
         Machine::new().output(&format!("backup --to backup -b {}", disk.data().display()));
         put_until_taken(&mut client, &mut jobs, 600);
-        fill_once(&server, disk);
+        disk.fill();
         // This is more than the log's own files hold, and less than the disk has once the old log is removed.
         write_log(&server, &mut client, 130);
         let finished = jobs.split_off(&100);
@@ -257,7 +243,6 @@ fn a_server_restarts_on_a_full_btrfs_and_the_queue_can_be_emptied() {
         let mut server = Server::start(Target::Beanpole, options);
         let mut jobs = BTreeSet::new();
         put_until_taken(&mut server.connect(), &mut jobs, 100);
-        wait_until("the reserve", PATIENCE, || disk.data().join("wal/reserve").exists());
         server.kill();
         disk.fill();
         for _ in 0..2 {

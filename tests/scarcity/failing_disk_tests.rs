@@ -34,10 +34,12 @@ fn a_server_on_a_failing_disk_is_started_again_and_has_its_jobs() {
 /// The command that starts a declared member without peers.
 fn declared_member(home: &Machine) -> String {
     let (declaration, secret) = (home.path("cluster.toml"), home.path("secret"));
-    fs::write(&secret, "5f1c9a7e03b8d2466c0e91fa7b35d8c2e4a60917bd3f58ce21a4976d0b8e3f5a").unwrap();
-    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
+    fs::write(&secret, "5f1c9a7e03b8d2466c0e91fa7b35d8c2e4a60917bd3f58ce21a4976d0b8e3f5a")
+        .expect("it is ours");
+    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).expect("it is ours");
     let address = format!("127.0.0.1:{}", home.port + 90);
-    fs::write(&declaration, format!("peers = [{address:?}]\nsecret_file = {secret:?}\n")).unwrap();
+    fs::write(&declaration, format!("peers = [{address:?}]\nsecret_file = {secret:?}\n"))
+        .expect("it is ours");
     format!("member --declaration {} --address {address}", declaration.display())
 }
 

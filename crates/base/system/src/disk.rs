@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, Mode, OFlags};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, IFlags, Mode, OFlags};
 use rustix::io::Errno;
 
 /// How often to try a lock, and the pause in between: two seconds in all. The kernel releases the
@@ -77,6 +77,11 @@ pub trait DiskFile: Send + Sync {
     /// # Errors
     /// `StorageFull` when there is no room.
     fn allocate(&self, length: u64) -> io::Result<()>;
+
+    /// Whether the file has space for its whole length. After [`allocate`](Self::allocate) it may not, as on ZFS.
+    fn holds_space(&self) -> bool {
+        true
+    }
 
     /// Has the system begin to read the range into its cache. Does not wait for it.
     fn will_read(&self, range: Range<u64>);
@@ -189,6 +194,14 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// `Unsupported` when the file system does not report its size; else an error of the system.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+
+    /// Has btrfs overwrite the future files and folders of `dir` in place, which needs no free space.
+    fn forbid_copies(&self, _dir: &Path) {}
+
+    /// Whether a file predates [`forbid_copies`](Self::forbid_copies) in its directory, so that a new one would be better.
+    fn is_still_copied(&self, _path: &Path) -> bool {
+        false
+    }
 
     /// Takes an exclusive lock on a file, and creates the file if needed. Waits up to two seconds.
     ///
@@ -473,6 +486,18 @@ impl Disk for RealDisk {
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
+    fn forbid_copies(&self, dir: &Path) {
+        if let Some((dir, flags)) = btrfs_flags(dir) {
+            // Without the flag, the directory is still usable.
+            let _ = rustix::fs::ioctl_setflags(&dir, flags | IFlags::NOCOW);
+        }
+    }
+
+    fn is_still_copied(&self, path: &Path) -> bool {
+        let is_in_place = |path| btrfs_flags(path).is_some_and(|it| it.1.contains(IFlags::NOCOW));
+        path.parent().is_some_and(is_in_place) && !is_in_place(path)
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = private().read(true).write(true).create(true).truncate(false).open(path)?;
         retry_lock(|| Ok(file.try_lock()?))?;
@@ -513,6 +538,10 @@ impl DiskFile for RealFile {
         }
     }
 
+    fn holds_space(&self) -> bool {
+        self.0.metadata().is_ok_and(|found| found.blocks() * 512 >= found.len())
+    }
+
     fn will_read(&self, range: Range<u64>) {
         self.advise(&range, Advice::WillNeed);
     }
@@ -528,6 +557,14 @@ impl DiskFile for RealFile {
         let is_same = inode(&file)? == inode(&self.0)?;
         if is_same { Ok(Arc::new(Self(file))) } else { Err(ErrorKind::NotFound.into()) }
     }
+}
+
+/// The open file or directory and its attributes, if it is on btrfs.
+fn btrfs_flags(path: &Path) -> Option<(File, IFlags)> {
+    const BTRFS: u32 = 0x9123_683e;
+    rustix::fs::statfs(path).ok().filter(|found| found.f_type as u32 == BTRFS)?;
+    let file = File::open(path).ok()?;
+    rustix::fs::ioctl_getflags(&file).ok().map(|flags| (file, flags))
 }
 
 impl RealFile {

@@ -61,6 +61,16 @@ impl DraftFile {
         Ok(Self { disk: Arc::clone(disk), path, file, length, is_removed_on_drop: false })
     }
 
+    /// Like [`resume`](Self::resume), but appends from the start of the file, which keeps its space.
+    ///
+    /// # Errors
+    /// An error of the system.
+    pub fn overwrite(disk: &Arc<dyn Disk>, path: PathBuf) -> io::Result<Self> {
+        let mut draft = Self::resume(disk, path)?;
+        draft.length = 0;
+        Ok(draft)
+    }
+
     /// Truncates the file to `length` bytes, which are durable when this returns.
     ///
     /// # Errors
@@ -134,8 +144,13 @@ impl DraftFile {
     /// An error of the system.
     pub fn rename(&mut self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.disk.rename(&self.path, path)?;
+        Ok(self.keep())
+    }
+
+    /// Lets the file stay under its present name, and returns it.
+    pub fn keep(&mut self) -> Arc<dyn DiskFile> {
         self.is_removed_on_drop = false;
-        Ok(Arc::clone(&self.file))
+        Arc::clone(&self.file)
     }
 
     /// Removes the file, even one opened by [`resume`](Self::resume).

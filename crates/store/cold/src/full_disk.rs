@@ -5,9 +5,11 @@
 //! ([`RunSet::unwritten`]).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::compaction::Compaction;
 use super::record::{Place, RunUid};
+use super::run::Run;
 use super::set::{DiskRoom, RunSet};
 
 /// A run's file is not longer than the run in memory. A failed run is tried again when there is
@@ -23,7 +25,35 @@ pub struct Unwritten {
     pub files: BTreeSet<RunUid>,
 }
 
+/// A checkpoint lists a run file in so many bytes, and a bit for each record.
+const LISTED_BYTES: u64 = 96;
+
+/// What a set has on the disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskUse {
+    /// The untaken records.
+    pub records: u64,
+    /// The most that its list takes in a checkpoint, bytes.
+    pub listed_bytes: u64,
+    /// The files that it needs, bytes.
+    pub needed_bytes: u64,
+    /// The files that it no longer needs, as far as their size is known, bytes.
+    pub dropped_bytes: u64,
+}
+
 impl RunSet {
+    /// Adds up its files.
+    pub fn disk_use(&self) -> DiskUse {
+        let bytes = |run: &Arc<Run>| run.file().map_or(0, |file| file.footer.file_bytes);
+        let listed = |run: &Run| LISTED_BYTES + u64::from(run.records) / 8;
+        DiskUse {
+            records: self.runs.values().map(|it| u64::from(it.tombstones.untaken())).sum(),
+            listed_bytes: self.needed.values().map(|it| listed(&it.run)).sum(),
+            needed_bytes: self.needed.values().map(|it| bytes(&it.run)).sum(),
+            dropped_bytes: self.dropped.values().flatten().map(bytes).sum(),
+        }
+    }
+
     /// Reports the free space of the disk. Runs for which it was too full are tried again when
     /// there is enough, and a compaction is aborted when there is no spare space.
     pub fn measured(&mut self, room: DiskRoom) {

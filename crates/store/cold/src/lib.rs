@@ -56,7 +56,7 @@ pub use self::damaged::RunBodies;
 pub use self::exchange::{Arriving, Exchange, OnPiece, RunId};
 pub use self::files::{OPEN_FILES_MAX, OnChange, RunOptions};
 pub use self::format::name;
-pub use self::full_disk::Unwritten;
+pub use self::full_disk::{DiskUse, Unwritten};
 pub use self::mend::mend;
 pub use self::plan::{
     COMPACTION_RECORDS_MAX, COMPACTION_RUNS, CompactionPlan, MOVED_BYTES_MAX, OVERLAP_MAX,

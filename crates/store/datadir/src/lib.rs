@@ -1,7 +1,7 @@
 //! The data directory of a member, as one handle: [`Store`].
 //!
-//! `open` opens it. While the member runs, `upkeep` makes a `checkpoint` and cuts the log within the free space on the
-//! disk (`space`). `cold` moves jobs from memory to run files, and `compaction` has these compacted. `scrub` looks for
+//! `open` opens it. While the member runs, `upkeep` makes a `checkpoint` and cuts the log within the `space`
+//! that it owns. `cold` moves jobs from memory to run files, and `compaction` has these compacted. `scrub` looks for
 //! `damage`, and `repair` replaces damaged files with another member's. `rebuild` makes a new directory from a backup,
 //! an import or a damaged one. `history` records starts and checkpoints for operators.
 //!
@@ -23,7 +23,6 @@ mod loaded_snapshot;
 mod log_format;
 mod open;
 mod options;
-mod quorum_allowance;
 mod read_budget;
 mod rebuild;
 pub mod repair;
@@ -36,7 +35,6 @@ mod tests;
 mod upkeep;
 mod wait_budget;
 
-pub use checkpoint::due::CheckpointLimits;
 pub use checkpoint::snapshot;
 pub use damage::{Damage, DataFile, DirectoryFault, REPAIRS_MAX, Remedy, Restart};
 pub use error::OpenError;
@@ -44,11 +42,12 @@ pub use history::{CheckpointMade, HISTORY_MAX, History, Start};
 pub use host::Host;
 pub use open::{FIRST_MEMBER, LogFound, Store};
 pub use options::{Durability, OpenOptions};
-pub use quorum_allowance::QuorumAllowance;
 pub use rebuild::backup::{BackupReader, CheckpointFiles, OpenFile};
 pub use rebuild::founding::{first_member, found};
 pub use rebuild::salvage::{Decode, Salvage, Salvaged};
-pub use space::{LogFigures, StorageGauges};
+pub use space::due::CheckpointLimits;
+pub use space::gauges::{LogFigures, StorageGauges};
+pub use space::quorum_allowance::QuorumAllowance;
 pub use state::{SharedState, State};
 pub use upkeep::Upkeep;
 pub use wait_budget::WaitBudget;

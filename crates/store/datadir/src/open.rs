@@ -20,18 +20,18 @@ use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_wal::error::{Fault, Part, StorageError};
 use beanpole_wal::identity::{DataDirectory, Identity};
-use beanpole_wal::reserve::Reserve;
 use beanpole_wal::short_lives::ShortLives;
-use beanpole_wal::wal::{EntryId, Recovered, SyncPolicy, Wal, WalOptions};
+use beanpole_wal::wal::{
+    EntryId, LogNeeds, Recovered, SEGMENT_BYTES_FIRST, SyncPolicy, Wal, WalOptions,
+};
 use beanpole_wal::{Now, Owner};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::checkpoint::due::CheckpointLimits;
 use crate::checkpoint::restore::{FoundState, Restored};
 use crate::checkpoint::snapshot::{Receiver, ReceiverContext, align_log};
-use crate::checkpoint::writing::{Checkpointer, KeptCheckpoint};
+use crate::checkpoint::writing::{Checkpointer, KeptCheckpoint, Pacing};
 use crate::codec::{self, DecodeError, Vote};
 use crate::cold::{ColdRuns, Evictor};
 use crate::compaction::Compaction;
@@ -43,7 +43,8 @@ use crate::log_format::follow_format;
 use crate::options::{Durability, OpenOptions};
 use crate::scrub::Scrubber;
 use crate::snapshot_source::Transfers;
-use crate::space::{DiskSpace, StorageGauges};
+use crate::space::due::CheckpointLimits;
+use crate::space::gauges::{OwnedSpace, StorageGauges};
 use crate::state::{SharedState, State};
 use crate::upkeep::Upkeep;
 
@@ -303,16 +304,17 @@ impl Opening {
         let identity = self.check_identity()?;
         let background =
             Background::start(BackgroundOptions::new(self.now())).map_err(OpenError::Thread)?;
-        let reserve = self.reserve()?;
-        let checkpoints = self.checkpoints(&background, &reserve)?;
+        let checkpoints = Checkpoints::open(
+            Arc::clone(&self.disk),
+            &self.dir.join("checkpoints"),
+            background.handle(),
+        )?;
         let transfers = Arc::new(Transfers::new(background.handle()));
         let cold_changed = Arc::new(Notify::new());
         let runs = self.run_options(identity.owner, &background, &cold_changed);
         let found = FoundState::find(&checkpoints, runs.clone())?;
-        // Until the state is measured, the next checkpoint is taken to be as large as the last.
-        let log_leaves = Arc::new(AtomicU64::new(found.chosen().map_or(0, |it| it.file_bytes)));
         let (wal, recovered, restored) =
-            self.recover(&log_leaves, &background, found, &checkpoints, &transfers)?;
+            self.recover(&background, found, &checkpoints, &transfers)?;
         let wal = Arc::new(wal);
         let context = self.receiver_context(&restored, runs, &checkpoints, &transfers, &wal);
         let Restored { mut state, chosen, cold, listed } = restored;
@@ -323,12 +325,16 @@ impl Opening {
         state.evictor = self.evictor(&cold);
         let compaction =
             Compaction::new(&cold, cold_changed, &self.memory, &background, self.now());
-        let space =
-            DiskSpace::new((self.disk, self.dir), &wal, &reserve, log_leaves, self.free_min);
+        let space = Arc::new(OwnedSpace::new(
+            &wal,
+            &self.memory,
+            self.first_segment_bytes(),
+            self.free_min,
+        ));
         let checkpointer = Checkpointer {
             cluster: identity.owner.cluster,
-            background,
-            reserve,
+            _background: background,
+            level: Arc::clone(&context.level),
             checkpoints,
             transfers,
             listed,
@@ -339,8 +345,7 @@ impl Opening {
             wal: Arc::clone(&wal),
             kept: chosen.iter().map(KeptCheckpoint::found).collect(),
             taken_over: 0,
-            state_bytes: 0,
-            reserve_small_since: None,
+            pacing: Pacing::default(),
         };
         let state = Arc::new(SharedState::new(state, self.memory));
         follow_format(&wal, context.level.load(Ordering::Relaxed));
@@ -369,17 +374,21 @@ impl Opening {
     /// Opens the log and restores the state from the checkpoint that was `found`.
     fn recover(
         &self,
-        log_leaves: &Arc<AtomicU64>,
         background: &Background,
         found: FoundState,
         checkpoints: &Checkpoints,
         transfers: &Arc<Transfers>,
     ) -> Result<(Wal, Recovered, Restored), OpenError> {
-        let (wal, mut recovered) = self.open_log(log_leaves, background)?;
+        let (wal, mut recovered) = self.open_log(background)?;
         refuse_gap(&recovered, found.chosen())?;
         // The log has accepted the directory. Old run files are removed first, because the replay
         // may need their space.
         found.remove_unlisted(checkpoints)?;
+        // This is for `identity`. The folder of the run files exists by now, so they keep the checksums of btrfs.
+        self.disk.forbid_copies(&self.dir);
+        checkpoints.adopt_old_reserve(&self.dir.join("reserve"))?;
+        // The log comes before run files, which are optional. The keeper repeats this, and reports an error.
+        drop(wal.files().own(LogNeeds::default()));
         let purged = recovered.purged.map_or(0, |purged| purged.index);
         found.report_to(&self.damage);
         let hot_bytes_max = self.hot_bytes_max.map(|max| self.memory.scarcity.cap(max));
@@ -415,15 +424,6 @@ impl Opening {
         Ok(identity)
     }
 
-    fn checkpoints(
-        &self,
-        background: &Background,
-        reserve: &Arc<Reserve>,
-    ) -> Result<Checkpoints, OpenError> {
-        let (disk, dir) = (Arc::clone(&self.disk), self.dir.join("checkpoints"));
-        Ok(Checkpoints::open(disk, &dir, background.handle(), Some(Arc::clone(reserve)))?)
-    }
-
     /// Logs what an empty directory means. Only the first member of a cluster begins a new queue.
     fn log_new_directory(&self, owner: Owner) {
         let Owner { cluster, member } = owner;
@@ -439,10 +439,8 @@ impl Opening {
         );
     }
 
-    fn reserve(&self) -> Result<Arc<Reserve>, OpenError> {
-        let reserve = Reserve::new(Arc::clone(&self.disk), self.dir.join("reserve"));
-        reserve.load().map_err(|source| self.io("load", "reserve", source))?;
-        Ok(Arc::new(reserve))
+    fn first_segment_bytes(&self) -> u64 {
+        SEGMENT_BYTES_FIRST.min(self.segment_size_max)
     }
 
     fn run_options(
@@ -495,20 +493,15 @@ impl Opening {
         Some(Evictor::new(runs.clone(), hot_bytes_max, Arc::clone(&self.memory)))
     }
 
-    fn open_log(
-        &self,
-        log_leaves: &Arc<AtomicU64>,
-        background: &Background,
-    ) -> Result<(Wal, Recovered), OpenError> {
+    fn open_log(&self, background: &Background) -> Result<(Wal, Recovered), OpenError> {
         let options = {
             let directory = self.directory.lock();
             let identity = directory.identity();
             let defaults = WalOptions::new(identity.owner, self.now());
             WalOptions {
                 sync: self.sync,
-                segment_bytes_first: defaults.segment_bytes_first.min(self.segment_size_max),
+                segment_bytes_first: self.first_segment_bytes(),
                 segment_bytes_max: self.segment_size_max,
-                keep_free_bytes: Arc::clone(log_leaves),
                 may_create: !identity.is_complete,
                 lock: Some(directory.lock()),
                 ..defaults

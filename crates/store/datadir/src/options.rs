@@ -9,7 +9,7 @@ use beanpole_system::memory::Memory;
 use beanpole_wal::Owner;
 use beanpole_wal::wal::SyncPolicy;
 
-use crate::checkpoint::due::CheckpointLimits;
+use crate::space::due::CheckpointLimits;
 
 /// Where jobs are stored.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub enum Durability {
         sync: SyncPolicy,
         /// The largest file of the log, bytes.
         segment_size_max: u64,
-        /// The space that puts leave free beside what checkpoints need, bytes.
+        /// The space that puts leave free, bytes.
         free_min: u64,
     },
 }

@@ -108,7 +108,7 @@ impl Scrubber {
     }
 
     /// Returns whether the directory is still this server's, and records the fault otherwise. Blocks.
-    fn confirm_ownership(&self) -> bool {
+    pub(crate) fn confirm_ownership(&self) -> bool {
         let Some(directory) = self.directory.upgrade() else { return true };
         // Other members have the jobs, and without its keys this one could not start from a new directory.
         let may_create = self.damage.peers().is_empty();

@@ -101,7 +101,7 @@ impl SnapshotSource {
         transfers: &Arc<Transfers>,
         runs: RunsToSend,
     ) -> Result<Arc<Self>, StorageError> {
-        let file = Some(checkpoints.file(info.head.applied_index)?);
+        let file = Some(checkpoints.file(info.head.cluster, info.head.applied_index)?);
         let source = Arc::new(Self {
             file,
             info,

@@ -15,25 +15,23 @@ use beanpole_system::offload;
 use beanpole_system::periodic;
 
 use crate::byte_count;
-use crate::checkpoint::writing::{Checkpointer, NoCheckpoint};
+use crate::checkpoint::writing::Checkpointer;
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
 use crate::damage::{DataFile, Remedy};
 use crate::host::Host;
 use crate::scrub::Scrubber;
-use crate::space::DiskSpace;
+use crate::space::gauges::OwnedSpace;
+use crate::space::keeper::Keeper;
 use crate::state::SharedState;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long to wait after a failed checkpoint, and between two checkpoints on a full disk.
+/// How long to wait after a failed checkpoint.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The least time between two lines about failed checkpoints. The status has the latest failure.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
-
-/// How often to check whether a log that waits for space has got some.
-const STALL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The upkeep of a store.
 pub struct Upkeep {
@@ -42,7 +40,8 @@ pub struct Upkeep {
 }
 
 pub(crate) struct Files {
-    pub(crate) space: DiskSpace,
+    pub(crate) space: Arc<OwnedSpace>,
+    keeper: Keeper,
     pub(crate) checkpointer: Checkpointer,
     compaction: Compaction,
     scrubber: Scrubber,
@@ -55,14 +54,13 @@ impl Upkeep {
 
     pub(crate) fn new(
         state: Arc<SharedState>,
-        space: DiskSpace,
-        mut checkpointer: Checkpointer,
+        space: Arc<OwnedSpace>,
+        checkpointer: Checkpointer,
         compaction: Compaction,
         scrubber: Scrubber,
     ) -> Self {
-        // Measured before the first put is judged.
-        checkpointer.measure(&state, &space, space.read_now());
-        Self { state, files: Some(Files { space, checkpointer, compaction, scrubber }) }
+        let keeper = Keeper::new(&space, &checkpointer.checkpoints, &checkpointer.cold, &state);
+        Self { state, files: Some(Files { space, keeper, checkpointer, compaction, scrubber }) }
     }
 
     /// Runs for as long as it is polled.
@@ -70,13 +68,14 @@ impl Upkeep {
         let Self { state, files } = self;
         match files {
             None => cut_memory(&state, &host).await,
-            Some(Files { space, checkpointer, compaction, scrubber }) => {
+            Some(Files { space, keeper, checkpointer, compaction, scrubber }) => {
                 // Concurrently, because clients may wait for run files while a checkpoint is made.
                 tokio::join!(
                     compaction.run(&state, &host),
                     byte_count::keep_counted(&state, checkpointer.cold.clone()),
-                    keep_log_short(&state, space, checkpointer, &scrubber, &host),
+                    keep_log_short(&state, &space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
+                    keeper.run(&state, &scrubber),
                     follow_available_memory(state.memory()),
                 );
             }
@@ -112,34 +111,28 @@ async fn cut_memory<H: Host>(state: &SharedState, host: &H) {
 
 async fn keep_log_short<H: Host>(
     state: &SharedState,
-    space: DiskSpace,
+    space: &OwnedSpace,
     mut checkpointer: Checkpointer,
     scrubber: &Scrubber,
     host: &H,
 ) {
-    checkpointer.ask_for_reserve().await;
-    let mut reading = space.read().await;
-    let mut pause = Duration::ZERO;
     let mut quiet_until = Duration::ZERO;
+    let mut has_failed = false;
     loop {
-        rest(&space, std::mem::take(&mut pause)).await;
-        if space.is_short() || reading.is_outdated(space.left_bytes(), since_boot()) {
-            reading = space.read().await;
-        }
-        checkpointer.measure(state, &space, reading);
-        checkpointer.grow_reserve(&space, reading).await;
+        periodic::next(INTERVAL).await;
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
-        let due = checkpointer.due(state, &space);
+        checkpointer.pacing.count(state.lock().applied_ops, since_boot());
+        let due = checkpointer.due(state, space);
         let newest = checkpointer.newest_index();
         if due.purge
             && let Some(index) = newest
         {
             host.purge(index).await;
         }
-        checkpointer.wal.set_may_borrow(due.borrow);
+        space.set_due(due);
         if due.entry {
-            write_blank(&space, host).await;
+            write_blank(space, host).await;
         }
         // A checkpoint would list the damaged file, and the log that can rebuild it would be purged.
         let is_log_needed =
@@ -150,39 +143,34 @@ async fn keep_log_short<H: Host>(
             continue;
         }
         *state.checkpoint_failure.lock() = None;
-        match checkpointer.make(state, &space, host).await {
+        match checkpointer.make(state, space, host).await {
             Ok(()) => {
+                has_failed = false;
                 retire_damaged_segments(&checkpointer);
-                let purge = newest.map(|older| checkpointer.purge_limit(older, &space));
+                let purge = match space.wal.is_full() {
+                    true => checkpointer.newest_index(),
+                    false => newest.map(|older| checkpointer.purge_limit(older, space)),
+                };
                 host.checkpoint_made(purge).await;
             }
-            Err(NoCheckpoint::Storage(error))
-                if error.is_full()
-                    && let Some(index) = checkpointer.give_up_older().await =>
-            {
-                // There is no pause before the next attempt, because the log would take the freed space.
-                host.purge(index).await;
-                continue;
-            }
+            // The next attempt goes into an owned file, with the jobs whose run files do not fit.
+            Err(error) if error.is_full() && !has_failed => has_failed = true,
             Err(error) => {
                 if since_boot() >= quiet_until {
                     quiet_until = since_boot() + FAILURE_LOG_INTERVAL;
                     tracing::error!("no checkpoint could be made: {}", Chain(&error));
                 }
                 *state.checkpoint_failure.lock() = Some(Chain(&error).to_string());
-                pause += PAUSE;
+                tokio::time::sleep(PAUSE).await;
             }
-        }
-        if space.is_short() {
-            pause += PAUSE;
         }
     }
 }
 
 /// Waits for an empty entry, but not while the log is blocked, because only the upkeep can free space for it.
-async fn write_blank<H: Host>(space: &DiskSpace, host: &H) {
+async fn write_blank<H: Host>(space: &OwnedSpace, host: &H) {
     let blocked = async {
-        while !space.is_log_stalled() {
+        while !space.wal.state().stalled {
             tokio::time::sleep(INTERVAL).await;
         }
     };
@@ -200,26 +188,5 @@ fn retire_damaged_segments(checkpointer: &Checkpointer) {
         if let DataFile::Segment(number) = file {
             checkpointer.wal.segments().retire(number);
         }
-    }
-}
-
-/// Waits for `pause` and the next round, but only until a blocked log resumes. The member then catches up, and its jobs
-/// would outgrow the memory unless the free space is measured at once, so that they can be evicted again.
-async fn rest(space: &DiskSpace, pause: Duration) {
-    let rested = async {
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
-        }
-        periodic::next(INTERVAL).await;
-    };
-    let resumed = async {
-        while space.is_log_stalled() {
-            tokio::time::sleep(STALL_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = rested => {}
-        () = resumed, if space.is_log_stalled() => {}
     }
 }

@@ -18,7 +18,7 @@ use crate::flipped_bit;
 use crate::lock::{self, Held, Whereabouts};
 use crate::privacy;
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
-use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, replace_file};
+use beanpole_system::disk::{BLOCK_BYTES, Disk, DiskLock, RealDisk, is_full, replace_file};
 use beanpole_system::named_path;
 
 const NAME: &str = "identity";
@@ -362,15 +362,18 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StorageErr
 
 pub(crate) fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> Result<(), StorageError> {
     let bytes = encode(identity);
-    let written = match replace_file(disk, path, NAME, &bytes) {
+    // btrfs keeps a shorter file among its metadata, where it cannot be overwritten on a full disk.
+    let mut block = [0; BLOCK_BYTES];
+    block[..FILE_BYTES].copy_from_slice(&bytes);
+    let written = match replace_file(disk, path, NAME, &block) {
         Err(error) if is_full(&error) => write_in_place(disk, path, &bytes),
         written => written,
     };
     written.context(Part::Directory, "write", &path.join(NAME))
 }
 
-/// Overwrites the file, because a restart must be possible on a full disk. The file is smaller than
-/// a sector, which the disk writes completely or not at all.
+/// Overwrites the file, because a restart must be possible on a full disk. Its content is smaller
+/// than a sector, which the disk writes completely or not at all.
 fn write_in_place(disk: &dyn Disk, path: &Path, bytes: &[u8; FILE_BYTES]) -> io::Result<()> {
     let file = disk.open(&path.join(NAME))?;
     file.write_all_at(bytes, 0)?;
@@ -487,7 +490,7 @@ mod tests {
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
             bytes[12] = 8;
-            let crc = head_crc(bytes);
+            let crc = head_crc(&bytes[..FILE_BYTES]);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();

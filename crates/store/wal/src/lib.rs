@@ -4,6 +4,7 @@
 //! in plain threads. The clock ([`Now`]) and the [`Disk`](beanpole_system::disk::Disk) are passed
 //! in, so that tests can simulate power failures. Start reading at [`wal`].
 
+mod allocation;
 pub mod background;
 mod blocks;
 pub mod checkpoint;
@@ -14,7 +15,6 @@ pub mod identity;
 pub mod lock;
 mod owner;
 pub mod privacy;
-pub mod reserve;
 pub mod search;
 pub mod short_lives;
 #[cfg(test)]

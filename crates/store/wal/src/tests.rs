@@ -49,7 +49,7 @@ fn an_identity_is_what_releases_wrote() {
                 directory.set_complete().unwrap();
             }
             directory.raise_format(identity.format).unwrap();
-            disk.bytes(&data().join("identity")).unwrap()
+            disk.bytes(&data().join("identity")).unwrap()[..64].to_vec()
         },
         |bytes| Ok::<_, ()>(open(&disk_with("identity", bytes), true).identity()),
     );

@@ -31,6 +31,7 @@ use beanpole_wal::wal::SyncPolicy;
 mod applying;
 mod clock;
 mod damage;
+mod full_disk;
 mod golden;
 mod log_store;
 mod purging;
@@ -174,6 +175,7 @@ struct Member {
     outbox: Arc<Outbox>,
     reads: Arc<ReadRequests>,
     signature: Signature,
+    gauges: crate::StorageGauges,
 }
 
 fn options(disk: &SimDisk, clock: Arc<dyn Clock>, checkpoints: CheckpointLimits) -> OpenOptions {
@@ -207,9 +209,10 @@ impl Member {
         let (outbox, reads, signature) =
             (opened.outbox(), opened.reads(), opened.incarnation().signature());
         let host = Arc::new(RecordingHost::default());
+        let gauges = opened.gauges();
         let node = opened.start(Arc::clone(&host) as _).await?;
         node.ready().await;
-        Ok(Self { node, host, outbox, reads, signature })
+        Ok(Self { node, host, outbox, reads, signature, gauges })
     }
 
     async fn start_on(disk: &SimDisk, clock: Arc<dyn Clock>, limits: CheckpointLimits) -> Self {

@@ -96,7 +96,7 @@ pub(crate) struct PutWait {
 pub(crate) enum PutVerdict {
     /// It may.
     Admitted,
-    /// It has to wait for [`SLOWDOWN`], because another member is short of memory, or until the free space is measured.
+    /// It has to wait for [`SLOWDOWN`], because another member is short of memory, or until its disk space is allocated.
     TooEarly,
     /// It has to wait for memory.
     Waits,

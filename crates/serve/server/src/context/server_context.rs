@@ -10,7 +10,7 @@ use beanpole_protocol::trunk::Offer;
 use beanpole_protocol::{CommandName, Reply, TubePattern};
 use tokio::sync::Semaphore;
 
-use super::admission::{Admission, PutVerdict, WAIT_MAX};
+use super::admission::{Admission, PutVerdict};
 use super::authenticator::Authenticator;
 use super::clients::Clients;
 use super::contacts::Contacts;
@@ -55,6 +55,9 @@ const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An upper bound for the disk space that a put takes besides two copies of its body, bytes.
 const PUT_OVERHEAD_BYTES_MAX: u64 = 8 << 10;
+
+/// A put waits this long for its disk space to be allocated.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What all connections of a member share.
 pub(crate) struct ServerContext {
@@ -250,14 +253,13 @@ impl ServerContext {
         self.clients.emptied().await;
     }
 
-    /// Decides whether to accept a put with a body of `body_bytes` that has waited for `waited`. If it is admitted, its
-    /// disk space is reserved.
+    /// Decides whether to accept a put with a body of `body_bytes` that has waited for `waited`.
     pub(crate) fn admit_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.is_draining() {
             self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
             return PutVerdict::Refused(Reply::Draining);
         }
-        if waited < WAIT_MAX && self.facts.storage.awaits_measurement(body_bytes) {
+        if waited < SPACE_WAIT_MAX && self.facts.storage.awaits_space(&[body_bytes as u64]) {
             return PutVerdict::TooEarly;
         }
         match self.admission.admit_put(body_bytes, waited) {
@@ -287,7 +289,7 @@ impl ServerContext {
     }
 
     fn has_disk_for(&self, body_bytes: usize) -> bool {
-        self.facts.storage.admits(body_bytes) || planted::is(Bug::FullDiskIgnored)
+        self.facts.storage.admits(&[body_bytes as u64]) || planted::is(Bug::FullDiskIgnored)
     }
 
     /// Wakes the connections that wait whenever memory is freed, and returns what none needs. Never completes.

@@ -227,7 +227,11 @@ fn of_disk(server: &ServerContext) -> Vec<Family> {
     let backup = Family::gauge("last_backup_time_seconds", help, backed_up);
     let mut families = vec![
         Family::gauge("disk_free_bytes", "Free disk space.", free),
-        Family::gauge("disk_kept_bytes", "Free disk space below which puts are refused.", kept),
+        Family::gauge(
+            "disk_kept_bytes",
+            "Free disk space below which puts are soon refused.",
+            kept,
+        ),
         Family::gauge("log_segments", "Files of the write-ahead log.", segments),
         Family::counter("log_records_written", "Records written to the log.", log.records_written),
         Family::histogram("log_sync_seconds", "Fsync latency of the write-ahead log.", sync_times),

@@ -1,7 +1,6 @@
-//! Checkpoints: when one is `due`, `writing` it, and how to `restore` the state from it. `snapshot` sends one to another
+//! Checkpoints: `writing` one, and how to `restore` the state from it. `snapshot` sends one to another
 //! member and receives one, and `listed` keeps the run files that they need.
 
-pub(crate) mod due;
 pub(crate) mod listed;
 pub(crate) mod restore;
 pub mod snapshot;

@@ -4,6 +4,7 @@
 //! entries, and the background writer writes the file.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use beanpole_cold::{Frozen, RunState, Unwritten};
@@ -18,11 +19,9 @@ use beanpole_wal::checkpoint::{
     CheckpointHead, CheckpointInfo, CheckpointWriter, Checkpoints, KEPT_MAX,
 };
 use beanpole_wal::error::StorageError;
-use beanpole_wal::reserve::Reserve;
 use beanpole_wal::wal::Wal;
 use tokio::sync::{Notify, oneshot};
 
-use super::due::{CheckpointLimits, Due, Usage};
 use super::listed::ListedRuns;
 use super::restore::CheckpointRecord;
 use super::snapshot::SnapshotSource;
@@ -32,16 +31,24 @@ use crate::damage::DataFile;
 use crate::history::{CheckpointMade, History};
 use crate::host::Host;
 use crate::snapshot_source::{RunsToSend, Transfers};
-use crate::space::{DiskSpace, SpaceReading};
+use crate::space::due::{CheckpointLimits, Due, LogRoom, Usage};
+use crate::space::gauges::OwnedSpace;
 use crate::state::{SharedState, State};
 
-/// The least and the most space reserved for the next checkpoint, in case other programs fill the
-/// disk, bytes.
-const RESERVE_BYTES_MIN: u64 = 1 << 20;
-const RESERVE_BYTES_MAX: u64 = 64 << 20;
+/// The first format in which the file of a checkpoint may be longer than its content.
+const LONG_FILES: u32 = 7;
 
-/// The reserve grows when it has been too small for this long. So a burst that workers finish soon causes no write.
-const RESERVE_GROWS_AFTER: Duration = Duration::from_secs(10);
+/// A checkpoint that is wanted by another member is replaced only if that saves so many bytes.
+const SAVED_BYTES_MIN: u64 = 1 << 20;
+
+/// The least time between a checkpoint and one that only frees space.
+const REST: Duration = Duration::from_millis(500);
+
+/// The recent ops are counted over this time.
+const RECENT: Duration = Duration::from_secs(10);
+
+/// A log that still waits for space after so many checks will not get any without this checkpoint.
+const LOG_CHECKS_MAX: u32 = 3;
 
 /// Time between two checks whether the run files that a checkpoint lists are durable.
 const RUNS_INTERVAL: Duration = Duration::from_millis(10);
@@ -80,6 +87,13 @@ pub(crate) enum NoCheckpoint {
     Superseded,
 }
 
+impl NoCheckpoint {
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::NoRoomForRuns)
+            || matches!(self, Self::Storage(error) if error.is_full())
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeptCheckpoint {
     index: u64,
@@ -108,8 +122,10 @@ struct FrozenState {
 
 pub(crate) struct Checkpointer {
     pub cluster: u128,
-    pub background: Background,
-    pub reserve: Arc<Reserve>,
+    /// The thread that writes the files.
+    pub _background: Background,
+    /// The format of the directory.
+    pub level: Arc<AtomicU32>,
     pub checkpoints: Checkpoints,
     pub transfers: Arc<Transfers>,
     pub listed: ListedRuns,
@@ -122,59 +138,88 @@ pub(crate) struct Checkpointer {
     pub kept: Vec<KeptCheckpoint>,
     /// [`State::snapshot_installed`] of the last received checkpoint in `kept`.
     pub taken_over: u64,
-    /// The space that a checkpoint may need, when it was last measured, bytes.
-    pub state_bytes: u64,
-    /// The boot time since which the reserve is too small for that checkpoint.
-    pub reserve_small_since: Option<Duration>,
+    pub pacing: Pacing,
+}
+
+/// What the last rounds of the upkeep have shown. Times are boot times.
+#[derive(Default)]
+pub(crate) struct Pacing {
+    /// When the last checkpoint has ended.
+    made_at: Duration,
+    /// When the ops were last counted, [`State::applied_ops`] then, and their number in the period before.
+    counted: Option<(Duration, u64, u64)>,
+    /// Whether the last attempt has found the disk full.
+    was_full: bool,
+}
+
+impl Pacing {
+    pub(crate) fn count(&mut self, applied_ops: u64, now: Duration) {
+        let (at, ops, before) = self.counted.get_or_insert((now, applied_ops, u64::MAX));
+        if now >= *at + RECENT {
+            (*at, *ops, *before) = (now, applied_ops, applied_ops - *ops);
+        }
+    }
+
+    fn recent_ops(&self, applied_ops: u64) -> u64 {
+        self.counted.map_or(u64::MAX, |(_, ops, before)| before.saturating_add(applied_ops - ops))
+    }
 }
 
 impl Checkpointer {
-    pub(crate) fn measure(
-        &mut self,
-        state: &SharedState,
-        space: &DiskSpace,
-        reading: SpaceReading,
-    ) {
-        let (run_bytes, compaction_bytes) = self.cold.with(|set| set.needed_bytes());
-        self.state_bytes = state.lock().queue.checkpoint_bytes() + run_bytes;
-        let replaced = self.kept.first().filter(|_| self.kept.len() >= KEPT_MAX);
-        let replaced_bytes = replaced.map_or(0, |kept| kept.file_bytes);
-        let room = space.divide(reading, self.state_bytes, replaced_bytes, compaction_bytes);
-        self.cold.with(|set| set.measured(room));
-    }
-
     /// What has to be done to keep the log short.
-    pub(crate) fn due(&self, state: &SharedState, space: &DiskSpace) -> Due {
+    pub(crate) fn due(&self, state: &SharedState, space: &OwnedSpace) -> Due {
         let (applied, ops) = {
             let state = state.lock();
             (state.applied.map(|applied| applied.index), state.applied_ops)
         };
-        let newest = self.kept.last();
-        let log = self.wal.state();
-        let surplus = |kept: &KeptCheckpoint| kept.file_bytes.saturating_sub(self.state_bytes);
+        let (now, state_bytes) = (since_boot(), self.state_bytes(state));
+        let (newest, log, measured) = (self.kept.last(), self.wal.state(), space.measured());
+        let surplus = |kept: &KeptCheckpoint| kept.file_bytes.saturating_sub(state_bytes);
+        let unused = measured.files.kept.map(|length| length.saturating_sub(measured.length_max));
+        let (runs, is_short) = (self.cold.with(|set| set.disk_use()), space.is_short());
         let usage = Usage {
             log_bytes: self.wal.bytes_since(log.purged.map_or(0, |purged| purged.index)),
             new_log_bytes: self.wal.bytes_since(newest.map_or(0, |kept| kept.index)),
             new_ops: ops - newest.map_or(0, |kept| kept.applied_ops),
+            unlisted_bytes: space.unlisted_bytes(),
+            memory_bytes: state.memory().budget,
             has_new_entry: applied > self.newest_index(),
             is_wanted: state.wanted_checkpoint() > self.newest_index().unwrap_or(0)
-                || newest.is_some_and(|kept| self.is_too_large_to_send(kept)),
+                || newest.is_some_and(|kept| self.is_too_large_to_send(kept, state_bytes)),
             newest_bytes: newest.map(|kept| kept.file_bytes),
-            surplus_bytes: self.kept.iter().map(surplus).sum(),
-            state_bytes: self.state_bytes,
+            surplus_bytes: unused.iter().sum::<u64>().max(self.kept.iter().map(surplus).sum()),
+            state_bytes,
+            run_bytes: runs.needed_bytes,
+            dropped_bytes: runs.dropped_bytes,
+            unneeded_log_bytes: (log.segment_bytes + log.spare_bytes)
+                .saturating_sub(space.log_need()),
             left_bytes: space.left_bytes(),
-            is_short: space.is_short(),
-            is_stalled: log.stalled,
+            is_short,
+            is_resting: now < self.pacing.made_at + REST,
+            log_room: match (log.stalled, log.full, measured.log.is_cramped) {
+                (true, _, _) => LogRoom::None,
+                (_, true, _) => LogRoom::Last,
+                (_, _, true) => LogRoom::Cramped,
+                _ => LogRoom::Ample,
+            },
+            has_uncovered_segment: log.before_current.map(|id| id.index) > self.newest_index(),
             has_failed: state.checkpoint_failure().is_some(),
+            recent_ops: self.pacing.recent_ops(ops),
         };
         usage.due(self.limits)
     }
 
+    /// An estimate of the next checkpoint's size, with the jobs that wait for run files, in case those do not fit.
+    fn state_bytes(&self, state: &SharedState) -> u64 {
+        let waiting_bytes = self.cold.with(|set| set.needed_bytes().0);
+        state.lock().queue.checkpoint_bytes() + waiting_bytes
+    }
+
     /// Whether a member needs this checkpoint, and may have space for a new one, because workers have finished jobs.
-    fn is_too_large_to_send(&self, kept: &KeptCheckpoint) -> bool {
+    fn is_too_large_to_send(&self, kept: &KeptCheckpoint, state_bytes: u64) -> bool {
         let Some(demanded_for) = self.transfers.demanded_for(kept.index) else { return false };
         let needed_runs = self.cold.with(|set| set.durable_files().len());
-        let are_most_jobs_finished = kept.file_bytes / 2 > self.state_bytes + RESERVE_BYTES_MIN
+        let are_most_jobs_finished = kept.file_bytes / 2 > state_bytes + SAVED_BYTES_MIN
             || self.listed.of(kept.index).len() > 2 * needed_runs;
         are_most_jobs_finished || demanded_for > DEMAND_MAX
     }
@@ -186,23 +231,59 @@ impl Checkpointer {
 
     /// The last entry that may be purged if the checkpoint at `index` is kept. While there is
     /// space, the log is also kept for members that are being sent an older checkpoint.
-    pub(crate) fn purge_limit(&self, index: u64, space: &DiskSpace) -> u64 {
+    pub(crate) fn purge_limit(&self, index: u64, space: &OwnedSpace) -> u64 {
         match self.transfers.oldest_needed_index() {
             Some(needed) if !space.is_short() => index.min(needed.saturating_sub(1)),
             _ => index,
         }
     }
 
-    /// Removes the older of two checkpoints, and returns the index of the other. The next one may fit nowhere else, and
-    /// without it the log would end up blocked. Damage may make the older one valuable, so it stays then.
-    pub(crate) async fn give_up_older(&mut self) -> Option<u64> {
+    /// Decides where the next checkpoint goes, and makes room there. Returns true for a spare, and false for a new file.
+    async fn choose_file<H: Host>(
+        &mut self,
+        state: &SharedState,
+        space: &OwnedSpace,
+        host: &H,
+    ) -> bool {
+        let (checkpoints, bytes) = (self.checkpoints.clone(), self.state_bytes(state));
+        let measure = move || (checkpoints.free_bytes(), checkpoints.owned().unwrap_or_default());
+        let (free, files) = offload::blocking(measure).await;
+        // A new file has its exact length, and leaves transfers of the old ones alone.
+        if !self.pacing.was_full && !free.is_ok_and(|free| free < bytes + 2 * space.unit) {
+            return false;
+        }
+        let fits = files.spares.iter().any(|length| *length >= bytes + space.unit / 8);
+        if (!fits || self.wal.state().stalled && self.pacing.was_full)
+            && let Some(index) = self.give_up_older().await
+        {
+            host.purge(index).await;
+        }
+        true
+    }
+
+    /// Gives the log a segment's worth of the spares, which are too short for a checkpoint until workers have deleted jobs.
+    async fn lend_to_log(&self, space: &OwnedSpace) -> Result<(), StorageError> {
+        let (checkpoints, unit) = (self.checkpoints.clone(), space.unit);
+        offload::blocking(move || {
+            let spares = checkpoints.owned()?.spares.into_iter().zip(0..);
+            let shortest = spares.filter(|(length, _)| *length > 0).min();
+            shortest.map_or(Ok(()), |(length, at)| {
+                checkpoints.resize_spare(at, length, length.saturating_sub(unit))
+            })
+        })
+        .await
+    }
+
+    /// Gives up the older of two checkpoints for the next one, and returns the index of the other. Damage may make the older
+    /// one valuable, so it then stays for as long as the log can go on.
+    async fn give_up_older(&mut self) -> Option<u64> {
         let (newest, damage) = (*self.kept.last()?, self.cold.damage()?);
         // `kept` lacks the older checkpoint after a restart.
         let checkpoints = self.checkpoints.clone();
         let indexes = offload::blocking(move || checkpoints.list()).await.ok()?;
         let has_older = indexes.iter().any(|index| *index < newest.index);
         if !has_older
-            || !damage.damaged().is_empty()
+            || !damage.damaged().is_empty() && !self.wal.is_full()
             || !damage.reread(DataFile::Checkpoint(newest.index)).await
         {
             return None;
@@ -232,7 +313,35 @@ impl Checkpointer {
     pub(crate) async fn make<H: Host>(
         &mut self,
         state: &SharedState,
-        space: &DiskSpace,
+        space: &OwnedSpace,
+        host: &H,
+    ) -> Result<(), NoCheckpoint> {
+        let is_in_spare = self.choose_file(state, space, host).await;
+        let evicted = state.memory().evicted();
+        let made = self.make_in(state, is_in_spare.then(|| self.kept_bytes_max(space)), host).await;
+        if made.is_ok() {
+            space.note_checkpoint(evicted);
+        }
+        self.pacing.was_full =
+            matches!(&made, Err(NoCheckpoint::Storage(error)) if error.is_full());
+        self.pacing.made_at = since_boot();
+        if is_in_spare && self.pacing.was_full && self.wal.state().stalled {
+            self.lend_to_log(space).await?;
+        }
+        made
+    }
+
+    /// The length that a spare keeps when it becomes a checkpoint.
+    fn kept_bytes_max(&self, space: &OwnedSpace) -> u64 {
+        let most = space.measured().length_max.max(2 * space.need());
+        if self.level.load(Ordering::Relaxed) >= LONG_FILES { most } else { 0 }
+    }
+
+    /// With `kept_bytes_max`, it overwrites a spare.
+    async fn make_in<H: Host>(
+        &mut self,
+        state: &SharedState,
+        kept_bytes_max: Option<u64>,
         host: &H,
     ) -> Result<(), NoCheckpoint> {
         if self.cold.with(|set| set.is_out_of_room()) {
@@ -245,7 +354,7 @@ impl Checkpointer {
             host.checkpoint_made(Some(frozen.meta.applied.index)).await;
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
-        let info = match self.write(state, space, host, &frozen).await {
+        let info = match self.write(state, kept_bytes_max, host, &frozen).await {
             Ok(info) => info,
             Err(error) => {
                 state.lock().queue.abandon_checkpoint();
@@ -293,17 +402,21 @@ impl Checkpointer {
     async fn write<H: Host>(
         &mut self,
         state: &SharedState,
-        space: &DiskSpace,
+        kept_bytes_max: Option<u64>,
         host: &H,
         frozen: &FrozenState,
     ) -> Result<CheckpointInfo, NoCheckpoint> {
-        let runs = self.durable_runs(state, space, &frozen.cold).await?;
+        let runs = self.durable_runs(&frozen.cold).await?;
         let room = Arc::new(Notify::new());
         let on_room = Arc::clone(&room);
         let applied_index = frozen.meta.applied.index;
         let meta = codec::bytes(&frozen.meta).into();
         let head = CheckpointHead { cluster: self.cluster, applied_index, meta };
-        let mut writer = self.checkpoints.begin(head, Arc::new(move || on_room.notify_one()));
+        let on_room = Arc::new(move || on_room.notify_one());
+        let mut writer = match kept_bytes_max {
+            Some(most) => self.checkpoints.begin_in_spare(head, on_room, most),
+            None => self.checkpoints.begin(head, on_room),
+        };
         let run = |state: &RunState| CheckpointRecord::Run(state.encode().into());
         writer = push_all(writer, &room, runs.iter().map(run)).await;
         let mut records = Vec::new();
@@ -318,8 +431,11 @@ impl Checkpointer {
             }
         }
         // The log first, unless it waits for the room that its purge would make.
+        let mut stalled_checks = 0;
         while host.synced_index() < applied_index {
-            if space.is_log_stalled() {
+            self.wal.set_may_use_rest(true);
+            stalled_checks += u32::from(self.wal.state().stalled);
+            if stalled_checks > LOG_CHECKS_MAX {
                 return Err(NoCheckpoint::LogWaits);
             }
             tokio::time::sleep(LOG_INTERVAL).await;
@@ -331,12 +447,7 @@ impl Checkpointer {
     }
 
     /// Waits until all run files that the checkpoint lists are durable.
-    async fn durable_runs(
-        &mut self,
-        state: &SharedState,
-        space: &DiskSpace,
-        cold: &Frozen,
-    ) -> Result<Vec<RunState>, NoCheckpoint> {
+    async fn durable_runs(&self, cold: &Frozen) -> Result<Vec<RunState>, NoCheckpoint> {
         loop {
             if let Some(states) = cold.states() {
                 return Ok(states);
@@ -346,7 +457,6 @@ impl Checkpointer {
                 return Err(NoCheckpoint::NoRoomForRuns);
             }
             tokio::time::sleep(RUNS_INTERVAL).await;
-            self.measure(state, space, space.read().await);
         }
     }
 
@@ -387,43 +497,6 @@ impl Checkpointer {
         let history = Arc::clone(&self.history);
         reached("checkpoint written");
         drop(task::blocking(move || history.checkpoint(&made)).await);
-        self.ask_for_reserve().await;
-    }
-
-    /// Reserves space for a checkpoint of the present state, in case other programs fill the disk.
-    pub(crate) async fn ask_for_reserve(&self) {
-        let newest_bytes = self.kept.last().map_or(0, |kept| kept.file_bytes);
-        self.resize_reserve(newest_bytes.max(self.state_bytes)).await;
-    }
-
-    /// Enlarges the reserve if the state has outgrown it, or a checkpoint has used it. The next checkpoint, which would
-    /// do that, may be days away.
-    pub(crate) async fn grow_reserve(&mut self, space: &DiskSpace, reading: SpaceReading) {
-        // A checkpoint is removed only after the next one is written, so two must fit in place of the present ones.
-        let kept_bytes: u64 = self.kept.iter().map(|kept| kept.file_bytes).sum();
-        let needed = self.state_bytes + self.state_bytes.saturating_sub(kept_bytes);
-        if reading.ballast >= needed.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX) {
-            self.reserve_small_since = None;
-            return;
-        }
-        let now = since_boot();
-        let is_due = now >= *self.reserve_small_since.get_or_insert(now) + RESERVE_GROWS_AFTER;
-        // The file is written as a whole, so it gets room for further growth.
-        let wanted = (needed + needed / 4).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
-        if is_due && space.left_bytes() >= wanted {
-            self.reserve_small_since = None;
-            self.resize_reserve(wanted).await;
-        }
-    }
-
-    async fn resize_reserve(&self, wanted: u64) {
-        let (reserve, background) = (Arc::clone(&self.reserve), self.background.handle());
-        // The reserve is locked while its file changes, and truncating one that is too large waits for the disk.
-        offload::blocking(move || {
-            reserve.set_wanted(wanted.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX));
-            reserve.refill(&background);
-        })
-        .await;
     }
 }
 

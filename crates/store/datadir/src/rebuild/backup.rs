@@ -60,7 +60,9 @@ impl CheckpointFiles {
     ///
     /// When a file is missing, because the server has removed it meanwhile, or damaged, or an error of the disk.
     pub fn open(&self) -> Result<Vec<OpenFile>, OpenError> {
-        let checkpoint = self.open_file(self.path())?;
+        let reader = self.reader()?;
+        let bytes = reader.info().file_bytes;
+        let checkpoint = OpenFile { path: self.path(), file: reader.into_content(), bytes };
         let (states, _) = self.read()?;
         let runs = states
             .iter()
@@ -80,8 +82,12 @@ impl CheckpointFiles {
     }
 
     fn read(&self) -> Result<(Vec<RunState>, Records), OpenError> {
+        read_runs(self.reader()?)
+    }
+
+    fn reader(&self) -> Result<CheckpointReader, OpenError> {
         let path = self.dir.join(self.path());
-        read_runs(CheckpointReader::open(&*self.disk, &path, self.cluster, self.index)?)
+        Ok(CheckpointReader::open(&*self.disk, &path, self.cluster, self.index)?)
     }
 }
 

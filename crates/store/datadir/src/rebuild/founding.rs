@@ -62,7 +62,7 @@ pub fn found<E: From<OpenError>>(
     let background = Background::start(options).map_err(OpenError::Thread)?;
     background.handle().set_pace(Pace::Hurried);
     let checkpoints =
-        Checkpoints::open(Arc::clone(&disk), &dir.join("checkpoints"), background.handle(), None);
+        Checkpoints::open(Arc::clone(&disk), &dir.join("checkpoints"), background.handle());
     let written = write_checkpoint(&checkpoints.map_err(OpenError::from)?, owner.cluster, records)?;
     require_space(&*disk, &dir, &written).map_err(OpenError::from)?;
     let lock = Some(founding.lock());

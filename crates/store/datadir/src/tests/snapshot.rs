@@ -385,13 +385,10 @@ async fn append(side: &Side, term: u64, indexes: std::ops::Range<u64>) {
 }
 
 #[tokio::test]
-async fn a_snapshot_may_use_the_reserve_for_checkpoints() {
+async fn a_snapshot_may_use_the_space_of_the_spares() {
     let Pair { before, after } = pair(6000).await;
-    let from = Side::open(&after);
-    let reserve = data().join("reserve");
-    drop(before.remove(&reserve));
-    before.create(&reserve).unwrap().write_all_at(&vec![0; 20 << 20], 0).unwrap();
-    let to = Side::open(&before);
+    let (from, to) = (Side::open(&after), Side::open(&before));
+    before.open(&data().join("checkpoints/spare-1")).unwrap().allocate(20 << 20).unwrap();
     before.set_capacity(Some(before.used_bytes() + (8 << 20)));
     to.link().transfer(&from.source()).await.unwrap();
     assert_eq!(to.digest(), from.digest());

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
 
 use super::format::{self, CheckpointInfo};
 use super::reader::CheckpointReader;
 use crate::background::BackgroundHandle;
 use crate::error::{Context, Fault, Part, StorageError};
-use crate::reserve::Reserve;
 use beanpole_system::disk::{Disk, DiskFile, remove_if_there};
-use beanpole_system::draft::DraftFile;
 
 /// The number of checkpoints that are kept.
 pub const KEPT_MAX: usize = 2;
@@ -20,7 +21,18 @@ pub struct Checkpoints {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) background: BackgroundHandle,
-    reserve: Option<Arc<Reserve>>,
+    pub(super) spares: Arc<Spares>,
+}
+
+/// What the clones of [`Checkpoints`] share.
+#[derive(Default)]
+pub(super) struct Spares {
+    /// The spare that is being overwritten. It is locked while any spare changes its name or its length.
+    pub(super) in_use: Mutex<Option<usize>>,
+    /// The file of an old checkpoint replaces a spare that is shorter than this, bytes.
+    pub(super) needed_bytes: AtomicU64,
+    /// See [`Checkpoints::has_lent_spares`].
+    pub(super) is_lent: AtomicBool,
 }
 
 /// What [`Checkpoints::newest_valid`] found.
@@ -34,8 +46,7 @@ pub struct Choice {
 }
 
 impl Checkpoints {
-    /// Opens the directory, makes it if needed, and removes unfinished checkpoints. If the disk is
-    /// full while a checkpoint is written, `reserve` is removed.
+    /// Opens the directory, makes it if needed, and removes unfinished checkpoints.
     ///
     /// # Errors
     /// An error of the disk.
@@ -43,21 +54,21 @@ impl Checkpoints {
         disk: Arc<dyn Disk>,
         dir: &Path,
         background: BackgroundHandle,
-        reserve: Option<Arc<Reserve>>,
     ) -> Result<Self, StorageError> {
         disk.create_dir(dir).context(Part::Checkpoint, "create", dir)?;
+        disk.forbid_copies(dir);
         for name in disk.list(dir).context(Part::Checkpoint, "list", dir)? {
             if format::is_draft_name(&name) {
                 let path = dir.join(name);
                 remove_if_there(&*disk, &path).context(Part::Checkpoint, "remove", &path)?;
             }
         }
-        Ok(Self { disk, dir: dir.to_path_buf(), background, reserve })
+        Ok(Self::of_damaged(disk, dir, background))
     }
 
     /// As [`open`](Self::open) for a directory that is only read.
     pub fn of_damaged(disk: Arc<dyn Disk>, dir: &Path, background: BackgroundHandle) -> Self {
-        Self { disk, dir: dir.to_path_buf(), background, reserve: None }
+        Self { disk, dir: dir.to_path_buf(), background, spares: Arc::default() }
     }
 
     /// The applied indexes of all checkpoints, newest first. The files are not read.
@@ -98,18 +109,17 @@ impl Checkpoints {
         CheckpointReader::open(&*self.disk, &self.path(index), cluster, index)
     }
 
-    /// The path of the checkpoint of `index`. The file is never changed, only removed.
+    /// The path of the checkpoint of `index`. The file is never changed while it has this name.
     pub fn path(&self, index: u64) -> PathBuf {
         self.dir.join(format::name(index))
     }
 
-    /// Opens the file of the checkpoint of `index`. It stays readable after it is removed.
+    /// Opens the [content](CheckpointReader::into_content) of the checkpoint of `index`.
     ///
     /// # Errors
-    /// An error of the disk.
-    pub fn file(&self, index: u64) -> Result<Arc<dyn DiskFile>, StorageError> {
-        let path = self.path(index);
-        self.disk.open(&path).context(Part::Checkpoint, "open", &path)
+    /// As [`read`](Self::read).
+    pub fn file(&self, cluster: u128, index: u64) -> Result<Arc<dyn DiskFile>, StorageError> {
+        Ok(self.read(cluster, index)?.into_content())
     }
 
     /// Removes all but the newest [`KEPT_MAX`] checkpoints, and received parts of one that is not
@@ -117,45 +127,23 @@ impl Checkpoints {
     pub(super) fn remove_old(&self) -> Result<(), StorageError> {
         let indexes = self.list()?;
         let newest = indexes.first().copied();
-        let old = indexes.into_iter().skip(KEPT_MAX).map(format::name);
+        indexes.iter().skip(KEPT_MAX).try_for_each(|old| self.retire(*old))?;
         let names = self.disk.list(&self.dir).context(Part::Checkpoint, "list", &self.dir)?;
         let is_outdated =
             |name: &String| format::incoming_index_of(name).is_some_and(|at| Some(at) <= newest);
-        for name in old.chain(names.into_iter().filter(is_outdated)) {
+        for name in names.into_iter().filter(is_outdated) {
             let path = self.dir.join(name);
             remove_if_there(&*self.disk, &path).context(Part::Checkpoint, "remove", &path)?;
         }
         Ok(())
     }
 
-    /// Removes the checkpoints that are older than the verified one of `index`.
+    /// Removes the checkpoints that are older than the verified one of `index`. Their files become spares if those are
+    /// too short.
     ///
     /// # Errors
     /// An error of the disk.
     pub fn remove_before(&self, index: u64) -> Result<(), StorageError> {
-        for path in self.list()?.into_iter().filter(|it| *it < index).map(|it| self.path(it)) {
-            remove_if_there(&*self.disk, &path).context(Part::Checkpoint, "remove", &path)?;
-        }
-        Ok(())
-    }
-
-    /// Releases the reserve if `bytes` are free only without it. Returns the space that is free then.
-    pub fn make_room(&self, bytes: u64) -> u64 {
-        // If the file system does not tell its free space, a full disk shows by a failed write.
-        let free = self.free_bytes().unwrap_or(u64::MAX);
-        match &self.reserve {
-            Some(reserve) if free < bytes && free + reserve.held_bytes() >= bytes => {
-                free + reserve.release().unwrap_or(0)
-            }
-            _ => free,
-        }
-    }
-
-    /// Appends a piece to a draft. Releases the reserve if the disk is full.
-    pub(super) fn append(&self, draft: &mut DraftFile, piece: &[u8]) -> Result<(), StorageError> {
-        let release = |reserve: &Arc<Reserve>| reserve.release().is_ok_and(|bytes| bytes > 0);
-        let make_room = || self.reserve.as_ref().is_some_and(release);
-        let appended = draft.append_or_make_room(piece, make_room);
-        appended.context(Part::Checkpoint, "write", draft.path())
+        self.list()?.into_iter().filter(|old| *old < index).try_for_each(|old| self.retire(old))
     }
 }

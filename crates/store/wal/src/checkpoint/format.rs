@@ -14,7 +14,7 @@
 //!
 //! Integers are little-endian. The CRC of a block also covers the cluster and the index, which the
 //! block does not contain, so that no block of another checkpoint is valid here. *Before* is the
-//! number of bytes before the footer, and *file crc* their CRC.
+//! number of bytes before the footer, and *file crc* their CRC. From format 7, unused bytes and a copy of the footer may follow.
 
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -59,9 +59,9 @@ pub struct CheckpointInfo {
     pub head: CheckpointHead,
     /// The number of records.
     pub records: u64,
-    /// The length of the file.
+    /// The length of the file, up to the end of the footer.
     pub file_bytes: u64,
-    /// The CRC of the file without its last 48 bytes.
+    /// The CRC of the bytes before the footer.
     pub file_crc: u32,
 }
 
@@ -130,7 +130,7 @@ pub(super) fn encode_head(head: &CheckpointHead) -> Vec<u8> {
 pub(super) struct Head {
     pub(super) version: u32,
     cluster: u128,
-    index: u64,
+    pub(super) index: u64,
     pub(super) meta_bytes: usize,
     meta_crc: u32,
 }

@@ -90,12 +90,7 @@ impl Incoming {
         let file_bytes = self.id.file_bytes;
         self.length += piece.len() as u64;
         assert!(self.length <= file_bytes, "{} of {file_bytes} bytes", self.length);
-        let job = WriteIncoming {
-            checkpoints: self.checkpoints.clone(),
-            draft: Arc::clone(&self.draft),
-            piece,
-            written: Some(written),
-        };
+        let job = WriteIncoming { draft: Arc::clone(&self.draft), piece, written: Some(written) };
         // A job that is refused is dropped, and its `Drop` reports that.
         let _ = self.checkpoints.background.try_submit(Lane::Bulk, Box::new(job));
     }
@@ -127,7 +122,6 @@ impl Incoming {
 
 /// Writes one piece.
 struct WriteIncoming {
-    checkpoints: Checkpoints,
     draft: Arc<Mutex<DraftFile>>,
     piece: Bytes,
     written: Option<OnWritten>,
@@ -135,7 +129,9 @@ struct WriteIncoming {
 
 impl Job for WriteIncoming {
     fn step(&mut self) -> Step {
-        let result = self.checkpoints.append(&mut self.draft.lock(), &self.piece);
+        let mut draft = self.draft.lock();
+        let result = draft.append(&self.piece).context(Part::Checkpoint, "write", draft.path());
+        drop(draft);
         let bytes = if result.is_ok() { self.piece.len() as u64 } else { 0 };
         if let Some(written) = self.written.take() {
             written(result);

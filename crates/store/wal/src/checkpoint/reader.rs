@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crc32fast::Hasher;
 
+use super::content::Content;
 use super::format::{
     BLOCK_HEAD_BYTES, BlockFrame, CheckpointHead, CheckpointInfo, FOOTER_BYTES, Footer, HEAD_BYTES,
     Head, IncomingId, RECORD_HEAD_BYTES, VERSION, index_of,
@@ -65,8 +66,20 @@ impl CheckpointReader {
         let before = before.ok_or_else(|| damaged(file_bytes, "the file is truncated"))?;
         let mut bytes = [0; FOOTER_BYTES];
         file.read_exact_at(&mut bytes, before).context(Part::Checkpoint, "read", path)?;
-        let footer = Footer::decode(&bytes).filter(|footer| footer.before == before);
+        let footer = Footer::decode(&bytes).filter(|it| (offset..=before).contains(&it.before));
         let footer = footer.ok_or_else(|| damaged(before, "invalid footer"))?;
+        // In a file that is longer than its content, that was a copy of the footer.
+        let file_bytes = footer.before + FOOTER_BYTES as u64;
+        if footer.before < before {
+            file.read_exact_at(&mut bytes, footer.before).context(
+                Part::Checkpoint,
+                "read",
+                path,
+            )?;
+            Footer::decode(&bytes)
+                .filter(|it| *it == footer)
+                .ok_or_else(|| damaged(footer.before, "invalid footer"))?;
+        }
         let (records, file_crc) = (footer.records, footer.file_crc);
         Ok(Self {
             file,
@@ -87,6 +100,12 @@ impl CheckpointReader {
     /// The description of the checkpoint.
     pub fn info(&self) -> &CheckpointInfo {
         &self.info
+    }
+
+    /// The bytes of the checkpoint, without the unused rest of its file. They stay readable after it is removed. If the
+    /// file is overwritten by a newer checkpoint, reads fail.
+    pub fn into_content(self) -> Arc<dyn DiskFile> {
+        Arc::new(Content::new(self.file, &self.info))
     }
 
     /// The next record; `None` at the end, when the whole file is verified.

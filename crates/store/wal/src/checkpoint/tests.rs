@@ -1,6 +1,6 @@
 //! Tests of checkpoints through their public interface, on simulated and real disks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
@@ -8,7 +8,6 @@ use bytes::Bytes;
 use super::*;
 use crate::background::{Background, BackgroundOptions};
 use crate::error::{Fault, StorageError};
-use crate::reserve::Reserve;
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_testing::sim::{Crash, SimDisk};
 use beanpole_testing::test_now;
@@ -24,13 +23,13 @@ struct Bench {
     _background: Background,
 }
 
-fn bench(disk: Arc<dyn Disk>, dir: &Path, reserve: Option<Arc<Reserve>>) -> Bench {
+fn bench(disk: Arc<dyn Disk>, dir: &Path) -> Bench {
     let background = Background::start(BackgroundOptions {
         rate_bytes_per_second: u64::MAX,
         ..BackgroundOptions::new(test_now())
     })
     .unwrap();
-    let checkpoints = Checkpoints::open(disk, dir, background.handle(), reserve).unwrap();
+    let checkpoints = Checkpoints::open(disk, dir, background.handle()).unwrap();
     let (told, room) = mpsc::sync_channel(1);
     let on_room: OnRoom = Arc::new(move || {
         let _ = told.try_send(());
@@ -39,7 +38,7 @@ fn bench(disk: Arc<dyn Disk>, dir: &Path, reserve: Option<Arc<Reserve>>) -> Benc
 }
 
 fn sim_bench(disk: &SimDisk) -> Bench {
-    bench(Arc::new(disk.clone()), Path::new("/data/checkpoints"), None)
+    bench(Arc::new(disk.clone()), Path::new("/data/checkpoints"))
 }
 
 fn record(number: u64, bytes: usize) -> Vec<u8> {
@@ -50,9 +49,21 @@ fn record(number: u64, bytes: usize) -> Vec<u8> {
 
 impl Bench {
     fn make(&self, index: u64, records: &[Vec<u8>]) -> Result<CheckpointInfo, StorageError> {
+        self.make_in(None, index, records)
+    }
+
+    fn make_in(
+        &self,
+        spare: Option<u64>,
+        index: u64,
+        records: &[Vec<u8>],
+    ) -> Result<CheckpointInfo, StorageError> {
         let meta = Bytes::from(format!("meta of {index}"));
         let head = CheckpointHead { cluster: CLUSTER, applied_index: index, meta };
-        let mut writer = self.checkpoints.begin(head, self.on_room.clone());
+        let mut writer = match spare {
+            Some(most) => self.checkpoints.begin_in_spare(head, self.on_room.clone(), most),
+            None => self.checkpoints.begin(head, self.on_room.clone()),
+        };
         for record in records {
             while writer.try_push(record).is_err() {
                 self.room.recv().unwrap();
@@ -76,7 +87,7 @@ impl Bench {
 #[test]
 fn records_of_all_lengths_are_read_back_from_real_files() {
     let temp = tempfile::tempdir().unwrap();
-    let bench = bench(Arc::new(RealDisk), &temp.path().join("checkpoints"), None);
+    let bench = bench(Arc::new(RealDisk), &temp.path().join("checkpoints"));
     let lengths = [8, 100, 70_000, 3_000_000, 8, 65_000, 5_000];
     let records: Vec<_> =
         (0..700).map(|number| record(number, lengths[number as usize % 7])).take(60).collect();
@@ -183,24 +194,101 @@ fn one_that_is_given_up_leaves_nothing() {
     assert_eq!(disk.list(Path::new("/data/checkpoints")).unwrap(), ["checkpoint-2"]);
 }
 
+const SPARE_BYTES: u64 = 300_000;
+
+/// Has two spares, and no free space.
+fn full_bench(disk: &SimDisk) -> Bench {
+    let bench = sim_bench(disk);
+    bench.checkpoints.set_needed(SPARE_BYTES);
+    let spares = bench.checkpoints.owned().unwrap().spares;
+    for spare in (0..2).filter(|_| disk.used_bytes() < 2 * SPARE_BYTES) {
+        bench.checkpoints.resize_spare(spare, spares[spare], SPARE_BYTES).unwrap();
+    }
+    disk.set_capacity(Some(disk.used_bytes()));
+    bench
+}
+
 #[test]
-fn a_full_disk_fails_the_checkpoint_or_takes_the_reserve() {
+fn growing_checkpoints_rotate_through_two_files_and_keep_their_space() {
     let disk = SimDisk::new();
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    disk.create_dir(Path::new("/data")).unwrap();
-    let reserve = Arc::new(Reserve::new(shared.clone(), PathBuf::from("/data/reserve")));
-    reserve.set_wanted(300_000);
-    let bench = bench(shared, Path::new("/data/checkpoints"), Some(reserve.clone()));
-    reserve.refill(&bench.checkpoints.background);
-    bench.make(1, &[]).unwrap();
-    assert_eq!(reserve.held_bytes(), 300_000);
-    disk.set_capacity(Some(310_000));
-    let records = [record(1, 200_000)];
-    bench.make(2, &records).unwrap();
-    assert_eq!(reserve.held_bytes(), 0);
-    let refused = bench.make(3, &records);
-    assert!(refused.is_err_and(|error| error.is_full()));
-    assert_eq!(bench.checkpoints.list().unwrap(), [2, 1]);
+    let bench = full_bench(&disk);
+    assert!(bench.make(1, &[]).is_err_and(|error| error.is_full()));
+    for index in 1..7 {
+        let records = [record(index, 40_000 * index as usize)];
+        bench.checkpoints.remove_before(index - 1).unwrap();
+        let info = bench.make_in(Some(SPARE_BYTES), index, &records).unwrap();
+        assert_eq!(bench.records(index).unwrap(), records);
+        assert_eq!(
+            bench.checkpoints.file(CLUSTER, index).unwrap().length().unwrap(),
+            info.file_bytes
+        );
+        assert!(info.file_bytes < 41_000 * index && disk.used_bytes() == 2 * SPARE_BYTES);
+    }
+}
+
+#[test]
+fn a_spare_is_cut_to_its_content_for_older_formats() {
+    let (plain, disk) = (SimDisk::new(), SimDisk::new());
+    let (bench, records) = (full_bench(&disk), [record(1, 2000)]);
+    bench.make_in(Some(0), 1, &records).unwrap();
+    sim_bench(&plain).make(1, &records).unwrap();
+    let path = bench.checkpoints.path(1);
+    assert!(disk.bytes(&path) == plain.bytes(&path));
+}
+
+#[test]
+fn a_copy_of_a_checkpoint_fails_once_its_file_is_reused() {
+    for is_cut in [false, true] {
+        let bench = full_bench(&SimDisk::new());
+        for index in [1, 2] {
+            bench.make_in(Some(SPARE_BYTES), index, &[record(index, 2000)]).unwrap();
+        }
+        let file = bench.checkpoints.file(CLUSTER, 1).unwrap();
+        bench.checkpoints.remove_before(2).unwrap();
+        file.read_exact_at(&mut [0; 100], 1000).unwrap();
+        match is_cut {
+            true => bench.checkpoints.resize_spare(0, SPARE_BYTES, 5000).unwrap(),
+            false => drop(bench.make_in(Some(SPARE_BYTES), 3, &[]).unwrap()),
+        }
+        file.read_exact_at(&mut [0; 100], 1000).unwrap_err();
+    }
+}
+
+#[test]
+fn a_crash_at_any_moment_of_a_rotation_costs_neither_the_state_nor_the_space() {
+    let before = SimDisk::new();
+    for index in [1, 2] {
+        full_bench(&before).make_in(Some(SPARE_BYTES), index, &[record(index, 2000)]).unwrap();
+    }
+    for changes in 0..20 {
+        let disk = before.kill();
+        let bench = full_bench(&disk);
+        disk.power_off_after(changes);
+        let made = bench
+            .checkpoints
+            .remove_before(2)
+            .and_then(|()| bench.make_in(Some(SPARE_BYTES), 3, &[record(3, 90_000)]));
+        assert!(made.is_ok() || changes < 19, "the last round completes");
+        for seed in 0..4 {
+            let after = disk.crash(Crash::Random { seed });
+            let choice = sim_bench(&after).checkpoints.newest_valid(CLUSTER).unwrap().unwrap();
+            let chosen = choice.chosen.head.applied_index;
+            assert!(chosen == 3 || (made.is_err() && chosen == 2), "{changes} {seed}");
+            assert!(
+                choice.damaged.is_empty() && after.used_bytes() == 2 * SPARE_BYTES,
+                "{changes} {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_spare_makes_room_for_its_checkpoint_where_overwriting_needs_space() {
+    let disk = SimDisk::new();
+    disk.copy_on_write();
+    let (bench, records) = (full_bench(&disk), [record(1, 200_000)]);
+    bench.make_in(Some(SPARE_BYTES), 1, &records).unwrap();
+    assert_eq!(bench.records(1).unwrap(), records);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::format::{
     META_BYTES_MAX,
 };
 use super::reader::CheckpointReader;
+use super::spares::{SpareInUse, end_spare};
 use crate::background::{Job, Lane, PIECE_BYTES_MAX, Step};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::draft::DraftFile;
@@ -57,6 +58,8 @@ struct Build {
     checkpoints: Checkpoints,
     head: CheckpointHead,
     on_room: OnRoom,
+    /// If it overwrites a spare, the length that the file may keep beyond its content.
+    kept_bytes_max: Option<u64>,
     /// Bytes that were handed over, but are not written.
     pending_bytes: AtomicUsize,
     is_aborted: AtomicBool,
@@ -66,6 +69,8 @@ struct Build {
 #[derive(Default)]
 struct State {
     draft: Option<DraftFile>,
+    /// Set while `draft` is a spare.
+    spare: Option<SpareInUse>,
     failure: Option<StorageError>,
 }
 
@@ -75,19 +80,36 @@ impl Checkpoints {
     /// # Panics
     /// When the description is longer than [`META_BYTES_MAX`].
     pub fn begin(&self, head: CheckpointHead, on_room: OnRoom) -> CheckpointWriter {
-        assert!(head.meta.len() <= META_BYTES_MAX, "{} bytes of meta", head.meta.len());
-        CheckpointWriter::new(self.clone(), head, on_room)
+        CheckpointWriter::new(self.clone(), head, on_room, None)
+    }
+
+    /// Like [`begin`](Self::begin), but overwrites the longest spare. The file keeps up to `kept_bytes_max` of its length,
+    /// which must be 0 before format 7.
+    pub fn begin_in_spare(
+        &self,
+        head: CheckpointHead,
+        on_room: OnRoom,
+        kept_bytes_max: u64,
+    ) -> CheckpointWriter {
+        CheckpointWriter::new(self.clone(), head, on_room, Some(kept_bytes_max))
     }
 }
 
 impl CheckpointWriter {
-    fn new(checkpoints: Checkpoints, head: CheckpointHead, on_room: OnRoom) -> Self {
+    fn new(
+        checkpoints: Checkpoints,
+        head: CheckpointHead,
+        on_room: OnRoom,
+        kept_bytes_max: Option<u64>,
+    ) -> Self {
+        assert!(head.meta.len() <= META_BYTES_MAX, "{} bytes of meta", head.meta.len());
         let frame = BlockFrame::new(head.cluster, head.applied_index);
         let piece = format::encode_head(&head);
         let build = Build {
             checkpoints,
             head,
             on_room,
+            kept_bytes_max,
             pending_bytes: AtomicUsize::new(0),
             is_aborted: AtomicBool::new(false),
             state: Mutex::default(),
@@ -288,7 +310,7 @@ impl Build {
         if self.is_aborted.load(Ordering::Acquire) || state.failure.is_some() {
             return 0;
         }
-        match self.append(&mut state.draft, bytes) {
+        match self.append(&mut state, bytes) {
             Ok(()) => bytes.len() as u64,
             Err(failure) => {
                 state.failure = Some(failure);
@@ -297,11 +319,21 @@ impl Build {
         }
     }
 
-    fn append(&self, draft: &mut Option<DraftFile>, bytes: &[u8]) -> Result<(), StorageError> {
+    fn append(&self, state: &mut State, bytes: &[u8]) -> Result<(), StorageError> {
+        if self.kept_bytes_max.is_some() && state.draft.is_none() {
+            (state.spare, state.draft) = Some(self.checkpoints.use_spare()?).unzip();
+        }
         let Checkpoints { disk, dir, .. } = &self.checkpoints;
         let path = dir.join(format::draft_name(self.head.applied_index));
-        let draft = DraftFile::get_or_create(draft, disk, &path);
-        self.checkpoints.append(draft.context(Part::Checkpoint, "create", &path)?, bytes)
+        let draft = DraftFile::get_or_create(&mut state.draft, disk, &path);
+        let draft = draft.context(Part::Checkpoint, "create", &path)?;
+        let (file, start) = (Arc::clone(draft.file()), draft.length());
+        // If even overwriting needs free space, the rest of the file provides that.
+        let free_rest = || {
+            file.length().is_ok_and(|length| length >= start + bytes.len() as u64)
+                && file.set_length(start).and_then(|()| file.sync_all()).is_ok()
+        };
+        draft.append_or_make_room(bytes, free_rest).context(Part::Checkpoint, "write", draft.path())
     }
 
     /// One step of completing the checkpoint: give the file its final name, then read it piece by
@@ -331,7 +363,9 @@ impl Build {
         let mut draft =
             state.draft.take().expect("a checkpoint has a head, so it has been written");
         let path = self.checkpoints.path(self.head.applied_index);
-        draft.publish(&path).context(Part::Checkpoint, "publish", &path)?;
+        let ended = self.kept_bytes_max.map_or(Ok(()), |most| end_spare(&mut draft, most));
+        ended.and_then(|()| draft.publish(&path)).context(Part::Checkpoint, "publish", &path)?;
+        state.spare = None;
         self.checkpoints.read(self.head.cluster, self.head.applied_index)
     }
 
@@ -339,8 +373,9 @@ impl Build {
         Part::Checkpoint.fault(&self.checkpoints.dir, Fault::NoWriter)
     }
 
-    /// Removes the unfinished file.
+    /// Removes the unfinished file, unless it is a spare.
     fn clean_up(&self) {
-        self.state.lock().draft = None;
+        let mut state = self.state.lock();
+        (state.draft, state.spare) = (None, None);
     }
 }

@@ -8,8 +8,12 @@ use std::sync::Arc;
 use super::hard::Manifest;
 use super::segment::{self, HEAD_BYTES, Head};
 use super::shared::{Shared, Spare};
+use crate::background::write_zeros;
 use crate::error::{Context, Part, StorageError};
 use beanpole_system::disk::{Disk, DiskFile, remove_if_there};
+
+/// The name of the spare that 0.6.0 and older releases have kept for a full disk.
+const OLD_RESERVE: &str = "reserve";
 
 /// The files in the directory.
 pub(super) struct Survey {
@@ -18,7 +22,7 @@ pub(super) struct Survey {
     /// Files with the name of a spare.
     spares: Vec<SegmentFile>,
     /// Files with the name of a spare that is not filled with zeros.
-    blanks: Vec<PathBuf>,
+    blanks: Vec<SegmentFile>,
     /// Greater than every segment number in a name or a head.
     pub(super) next_number: u64,
     pub(super) has_hard: bool,
@@ -59,8 +63,11 @@ impl Survey {
                 survey.spares.push(found);
             } else if let Some(serial) = segment::number_after("blank-", &name) {
                 shared.spare_names_from(serial);
-                survey.note_head(&SegmentFile::read(shared, &name)?);
-                survey.blanks.push(shared.dir.join(name));
+                let found = SegmentFile::read(shared, &name)?;
+                survey.note_head(&found);
+                survey.blanks.push(found);
+            } else if name.starts_with(OLD_RESERVE) {
+                survey.blanks.push(SegmentFile::read(shared, &name)?);
             }
         }
         Ok(survey)
@@ -116,12 +123,13 @@ impl Survey {
         })
     }
 
-    /// Keeps useful spare files, and removes the others.
+    /// Keeps the spare files that are needed or useful, and removes the others.
     pub(super) fn take_spares(&mut self, shared: &Shared) -> Result<(), StorageError> {
-        let mut useless = std::mem::take(&mut self.blanks);
-        for found in self.spares.drain(..) {
+        let mut useless = Vec::new();
+        let blanks = self.blanks.drain(..).map(|found| (found, false));
+        for (found, is_filled) in blanks.chain(self.spares.drain(..).map(|found| (found, true))) {
             let file = found.open()?;
-            let spare = Spare::new(found.path, found.file_bytes, true, file);
+            let spare = Spare::new(found.path, found.file_bytes, is_filled, file);
             useless.extend(shared.offer_spare(spare).map(|spare| spare.path));
         }
         useless.iter().try_for_each(|path| {
@@ -129,7 +137,7 @@ impl Survey {
         })
     }
 
-    /// Durably removes the files that were to follow the segment `last`, but have no head.
+    /// Durably removes or wipes the files that were to follow the segment `last`, but have no head.
     ///
     /// They may have unacknowledged records. Salvage would take those for the ones that get their sequences next, and
     /// so would a start, if the file were recycled under the same number.
@@ -141,36 +149,25 @@ impl Survey {
         let later = self.named.keys().copied().filter(|number| *number > last);
         let unbegun: Vec<_> = later.filter(|number| self.head(*number).is_none()).collect();
         for found in unbegun.iter().filter_map(|number| self.named.remove(number)) {
-            shared.disk.remove(&found.path).context(Part::Log, "remove", &found.path)?;
+            let file = found.open()?;
+            let wipe = || write_zeros(&*file, 0, found.file_bytes).and_then(|()| file.sync_data());
+            match shared.needs(found.file_bytes) && wipe().is_ok() {
+                true => found.recycle(shared, false)?,
+                false => {
+                    shared.disk.remove(&found.path).context(Part::Log, "remove", &found.path)?
+                }
+            }
         }
         shared.disk.sync_dir(&shared.dir).context(Part::Log, "sync", &shared.dir)
     }
 
     /// Recycles or removes the files with the name of a segment that do not belong to the log. The
     /// file `hard` must not name them.
-    pub(super) fn recycle_others(
-        self,
-        shared: &Shared,
-        chain: &[u64],
-        free_before: u64,
-    ) -> Result<(), StorageError> {
-        for (number, found) in self.named {
-            if chain.contains(&number) {
-                continue;
-            }
-            let is_filled = found.head.is_some_and(|head| head.is_filled);
-            if !is_filled || shared.has_grown_too_much(free_before, found.file_bytes) {
-                shared.remove_later(found.path)?;
-                continue;
-            }
-            let (file, path) = (found.open()?, shared.spare_path());
-            shared.disk.rename(&found.path, &path).context(Part::Log, "recycle", &found.path)?;
-            let spare = Spare::new(path, found.file_bytes, true, file);
-            if let Some(useless) = shared.offer_spare(spare) {
-                shared.remove_later(useless.path)?;
-            }
-        }
-        Ok(())
+    pub(super) fn recycle_others(self, shared: &Shared, chain: &[u64]) -> Result<(), StorageError> {
+        let mut others = self.named.into_iter().filter(|(number, _)| !chain.contains(number));
+        others.try_for_each(|(_, found)| {
+            found.recycle(shared, found.head.is_some_and(|it| it.is_filled))
+        })
     }
 
     fn note_number(&mut self, number: u64) {
@@ -187,6 +184,14 @@ impl Survey {
 impl SegmentFile {
     pub(super) fn open(&self) -> Result<Arc<dyn DiskFile>, StorageError> {
         self.disk.open(&self.path).context(Part::Log, "open", &self.path)
+    }
+
+    /// Makes it a spare, or removes it.
+    fn recycle(&self, shared: &Shared, is_filled: bool) -> Result<(), StorageError> {
+        let (file, path) = (self.open()?, shared.spare_path(is_filled));
+        shared.disk.rename(&self.path, &path).context(Part::Log, "recycle", &self.path)?;
+        let useless = shared.offer_spare(Spare::new(path, self.file_bytes, is_filled, file));
+        useless.map_or(Ok(()), |useless| shared.remove_later(useless.path))
     }
 
     fn read(shared: &Shared, name: &str) -> Result<Self, StorageError> {

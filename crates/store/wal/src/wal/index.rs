@@ -240,6 +240,8 @@ impl Index {
             current_segment: self.segments.back().map_or(0, |segment| segment.number),
             records_written: self.records,
             segment_bytes: self.segments.iter().map(|segment| segment.bytes).sum(),
+            spare_bytes: 0,
+            before_current: self.segments.back().and_then(|segment| segment.last_before),
             full: false,
             stalled: false,
         }

@@ -10,7 +10,8 @@
 //! The log never looks into an entry, never retries a failed sync, and acknowledges nothing after
 //! one.
 //!
-//! Read on in `thread` (the loop), `writer` (how a group is written), `recovery` (how a log is
+//! Read on in `thread` (the loop), `writer` (how a group is written), `spares` (the files that it owns),
+//! `recovery` (how a log is
 //! opened), `record`, `segment` and `hard` (the formats), `index` and `reader` (reading), `verification` (finding
 //! damage while the log is open), `remains` (what is left of a damaged log).
 
@@ -26,7 +27,6 @@ use self::queue::Op;
 use self::shared::Shared;
 use super::background::BackgroundHandle;
 use crate::error::StorageError;
-use crate::reserve::Reserve;
 use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::worker::Worker;
@@ -45,6 +45,7 @@ pub mod remains;
 mod replay;
 mod segment;
 mod shared;
+mod spares;
 mod thread;
 mod types;
 mod verification;
@@ -53,9 +54,10 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use self::spares::LogFiles;
 pub use self::types::{
-    Done, ENTRY_BYTES_MAX, EntryId, Fatal, Payload, QUEUE_OPS_MAX, Recovered, SMALL_BYTES_MAX,
-    SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
+    Done, ENTRY_BYTES_MAX, EntryId, Fatal, LogNeeds, OwnedLog, Payload, QUEUE_OPS_MAX, Recovered,
+    SEGMENT_BYTES_FIRST, SMALL_BYTES_MAX, SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
 };
 pub use self::verification::{SegmentCheck, Segments};
 
@@ -208,31 +210,21 @@ impl Wal {
         self.shared.full.load(Ordering::Relaxed)
     }
 
-    /// The size of all spare files, which wait to become segments. 0 on file systems that need free
-    /// space even to overwrite a file.
-    pub fn spare_bytes(&self) -> u64 {
-        self.shared.spare_bytes()
+    /// Its files, for making it own enough.
+    pub fn files(&self) -> LogFiles {
+        LogFiles(Arc::clone(&self.shared))
     }
 
-    /// Removes all spare files but one, to free space.
-    pub fn give_up_spares(&self) {
-        self.shared.give_up_spares();
-    }
-
-    /// Counts this reserve as a part of [`WalOptions::keep_free_bytes`], for as long as its file exists. Only the first
-    /// call has an effect.
-    pub fn count_checkpoint_reserve(&self, reserve: &Arc<Reserve>) {
-        self.shared.checkpoint_reserve.get_or_init(|| Arc::clone(reserve));
-    }
-
-    /// Sets whether the log may take one segment from [`WalOptions::keep_free_bytes`] when it has no other space.
-    pub fn set_may_borrow(&self, may_borrow: bool) {
-        self.shared.may_borrow.store(may_borrow, Ordering::Relaxed);
+    /// Sets whether a log that has no next segment may fill the last quarter of the current one. At first it may. A start
+    /// must write before anything can be purged, so the caller forbids it while a checkpoint can free the log.
+    pub fn set_may_use_rest(&self, may_use_rest: bool) {
+        self.shared.may_use_rest.store(may_use_rest, Ordering::Relaxed);
     }
 
     /// Figures about the log.
     pub fn state(&self) -> WalState {
         let mut state = self.shared.index.lock().state();
+        state.spare_bytes = self.shared.spare_bytes();
         state.full = self.shared.full.load(Ordering::Relaxed);
         state.stalled = self.shared.stalled.load(Ordering::Relaxed);
         state

@@ -9,6 +9,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::Recovered;
 use super::files::{SegmentFile, Survey};
@@ -21,7 +22,7 @@ use super::replay::Replay;
 use super::segment::{HEAD_BYTES, Head, OpenSegment, Segment};
 use super::shared::{Shared, Spare};
 use super::types::next_after;
-use super::writer::{Position, SEAL_BYTES, Writer};
+use super::writer::{Position, REST_PART, SEAL_BYTES, Writer};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -32,16 +33,16 @@ const TORN_BYTES_MAX: u64 = 1 << 20;
 /// Reads the log, makes it durable, and returns a writer that continues it.
 pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), StorageError> {
     shared.disk.create_dir(&shared.dir).context(Part::Log, "create", &shared.dir)?;
+    shared.disk.forbid_copies(&shared.dir);
     let mut survey = Survey::take(shared)?;
     let mut hard = open_hard(shared, &survey)?;
     let mut chain = survey.chain(hard.state(), shared)?;
     let mut replay = replay(&survey, &chain, &hard)?;
     fill_index(shared, &survey, &chain, &mut replay)?;
     // The log is valid. Nothing was changed before this line.
-    shared.reserve.load().context(Part::Log, "look for the disk space reserve in", &shared.dir)?;
     survey.take_spares(shared)?;
     survey.remove_unbegun(shared, chain.last().copied().unwrap_or(0))?;
-    let (next_number, free_before) = (survey.next_number, shared.free_bytes());
+    let next_number = survey.next_number;
     let old = chain.pop();
     let copy = Copy { shared, number: next_number, old: old.and_then(|old| survey.source(old)) };
     copy.keep_torn_tail(&replay);
@@ -52,9 +53,12 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     let (first, durable_sequence) = (chain[0], replay.sequence - 1);
     let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
     retry_with_more_space(shared, || hard.write(state))?;
-    survey.recycle_others(shared, &chain, free_before)?;
-    shared.reserve.set_wanted(segment.bytes);
-    shared.refill_reserve();
+    let hard_path = shared.dir.join(hard::NAME);
+    if shared.is_outmoded(&hard_path) {
+        let recreated = shared.own_hard.recreate(&mut hard, &*shared.disk, &shared.dir);
+        recreated.context(Part::Log, "create", &hard_path)?;
+    }
+    survey.recycle_others(shared, &chain)?;
     if let Some(vote) = replay.vote.clone().filter(|_| !replay.is_vote_repeated) {
         // The first write of the last segment was torn, and a purge may remove the older ones.
         shared.queue.push(Op::Vote { vote, done: Box::new(|| {}) });
@@ -221,7 +225,7 @@ impl Copy<'_> {
             match named.and_then(|()| self.copy_to(&spare, replay)) {
                 // The file system copies on write, so the file is of use only for the space that it frees.
                 Err(StorageError { fault: Fault::NoRoom { .. }, .. }) => {
-                    shared.found_no_overwrite_space();
+                    shared.copies_on_write.store(true, Ordering::Relaxed);
                     shared.disk.remove(&spare.path).context(Part::Log, "remove", &spare.path)?;
                     shared.disk.sync_dir(&shared.dir).context(Part::Log, "sync", &shared.dir)?;
                 }
@@ -300,7 +304,9 @@ impl Copy<'_> {
         if replay.end.is_sealed {
             return (used, used);
         }
-        let needed = used + SEAL_BYTES;
+        // The copy leaves as much room as the original, up to what a start may need.
+        let left = self.old.map_or(0, |(old, _)| old.bytes.saturating_sub(used));
+        let needed = used + left.min(options.segment_bytes_first / REST_PART).max(SEAL_BYTES);
         let mut wanted = options.segment_bytes_first;
         while wanted < 2 * used && wanted < options.segment_bytes_max {
             wanted *= 2;

@@ -186,7 +186,7 @@ pub(super) fn spare_name(serial: u64) -> String {
     format!("spare-{serial}")
 }
 
-/// The name of a spare that is not filled, or not yet. The next start removes it.
+/// The name of a spare that is not filled, or not yet.
 pub(super) fn blank_name(serial: u64) -> String {
     format!("blank-{serial}")
 }

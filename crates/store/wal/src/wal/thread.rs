@@ -375,7 +375,7 @@ impl Log {
 
     async fn mark(&mut self) -> Result<(), StorageError> {
         self.is_marked = true;
-        self.writer.push_mark()?;
+        self.writer.push_mark();
         if self.overlap.gap().is_some() {
             if self.writer.can_detach() {
                 self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones);

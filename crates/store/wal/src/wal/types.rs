@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +14,9 @@ use beanpole_system::disk::DiskLock;
 
 /// The maximum length of an entry.
 pub const ENTRY_BYTES_MAX: usize = 128 << 20;
+
+/// The default of [`WalOptions::segment_bytes_first`].
+pub const SEGMENT_BYTES_FIRST: u64 = 4 << 20;
 
 /// The maximum length of a vote or a note. They are repeated at the start of every segment.
 pub const SMALL_BYTES_MAX: usize = 4096;
@@ -88,12 +90,9 @@ pub struct WalOptions {
     pub segment_bytes_max: u64,
     /// Whether to create a missing log. By default false, because a missing log is a loss.
     pub may_create: bool,
-    /// Free space that the log leaves for checkpoints, bytes. It changes as the state grows. By
-    /// default 0.
-    pub keep_free_bytes: Arc<AtomicU64>,
     /// The lock of the data directory, held until the last byte is written.
     pub lock: Option<Arc<dyn DiskLock>>,
-    /// The most spare files, which wait to become segments. By default 8.
+    /// The most filled spare files, which wait to become segments. By default 8.
     pub spares_max: usize,
     /// The clock.
     pub now: Now,
@@ -105,10 +104,9 @@ impl WalOptions {
         Self {
             owner,
             sync: SyncPolicy::Always,
-            segment_bytes_first: 4 << 20,
+            segment_bytes_first: SEGMENT_BYTES_FIRST,
             segment_bytes_max: 64 << 20,
             may_create: false,
-            keep_free_bytes: Arc::default(),
             lock: None,
             spares_max: 8,
             now,
@@ -149,10 +147,36 @@ pub struct WalState {
     pub records_written: u64,
     /// The size of all segments.
     pub segment_bytes: u64,
-    /// Whether the disk is too full for the next segment. The current one can still be filled.
+    /// The size of all spare files, which wait to become segments.
+    pub spare_bytes: u64,
+    /// The last entry before the current segment. A purge up to it frees all other segments.
+    pub before_current: Option<EntryId>,
+    /// Whether there is no file and no space for the next segment. The current one can still be filled.
     pub full: bool,
     /// Whether appends wait until there is free space.
     pub stalled: bool,
+}
+
+/// What the log has to own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogNeeds {
+    /// The length of two spare files, if that is more than [`WalOptions::segment_bytes_first`].
+    pub file_bytes: u64,
+    /// It gives back no file that it needs for this size of all its files, bytes.
+    pub total_bytes: u64,
+    /// Whether it gives back all other files, and uses short segments.
+    pub is_frugal: bool,
+}
+
+/// What the log owns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OwnedLog {
+    /// Two of its files have this length, so one of them is free for a record after a purge.
+    pub file_bytes: u64,
+    /// Whether the disk had no space for a spare.
+    pub is_refused: bool,
+    /// Whether it lacks a spare for that reason, so that it depends on purges.
+    pub is_cramped: bool,
 }
 
 /// The index after an entry, or the first one.

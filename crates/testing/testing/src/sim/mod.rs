@@ -115,6 +115,11 @@ impl SimDisk {
         self.state.lock().faults.capacity_bytes = bytes;
     }
 
+    /// After `allocations` more, another program takes all free space, and all that is freed later.
+    pub fn fill_after(&self, allocations: u64) {
+        self.state.lock().faults.filler_countdown = Some(allocations);
+    }
+
     /// What is written over is copied first, as on btrfs and ZFS: there has to be room for it.
     pub fn copy_on_write(&self) {
         self.state.lock().faults.copies_on_write = true;
@@ -321,7 +326,8 @@ impl DiskFile for SimFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         let offset = usize::try_from(offset).map_err(|_| ErrorKind::InvalidInput)?;
         let count = {
-            let state = self.state.lock();
+            let mut state = self.state.lock();
+            state.count_allocation(self.id, offset + bytes.len());
             let longer = offset.saturating_sub(state.files[self.id].current.len());
             let inside = match state.faults.copies_on_write {
                 true => 0,
@@ -359,7 +365,8 @@ impl DiskFile for SimFile {
     fn allocate(&self, length: u64) -> io::Result<()> {
         let wanted = usize::try_from(length).map_err(|_| ErrorKind::InvalidInput)?;
         let (has, room) = {
-            let state = self.state.lock();
+            let mut state = self.state.lock();
+            state.count_allocation(self.id, wanted);
             (state.files[self.id].current.len(), state.room_bytes())
         };
         if wanted.saturating_sub(has) > room {

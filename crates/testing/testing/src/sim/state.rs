@@ -82,6 +82,7 @@ pub(super) struct Faults {
     pub(super) power_countdown: Option<u64>,
     pub(super) copy_countdown: Option<u64>,
     pub(super) copy: Option<Box<State>>,
+    pub(super) filler_countdown: Option<u64>,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) copies_on_write: bool,
     pub(super) refuses_direct: bool,
@@ -165,6 +166,16 @@ impl State {
     pub(super) fn room_bytes(&self) -> usize {
         let capacity = self.faults.capacity_bytes.unwrap_or(u64::MAX >> 1);
         usize::try_from(capacity.saturating_sub(self.used_bytes())).unwrap_or(usize::MAX)
+    }
+
+    /// Counts a change that makes the file `id` at least `length` bytes long, if that takes space.
+    pub(super) fn count_allocation(&mut self, id: usize, length: usize) {
+        let is_longer = length > self.files[id].current.len();
+        match &mut self.faults.filler_countdown {
+            Some(0) if is_longer => self.faults.capacity_bytes = Some(0),
+            Some(left) if is_longer => *left -= 1,
+            _ => {}
+        }
     }
 
     pub(super) fn pending_writes(&self) -> Vec<PendingWrite> {

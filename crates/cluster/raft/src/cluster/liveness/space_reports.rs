@@ -1,4 +1,4 @@
-//! A member whose disk is nearly full tells the others, so that they leave a quorum its reserve.
+//! A member whose disk is nearly full tells the others, so that they admit only what a quorum can take.
 
 use std::time::Duration;
 
@@ -23,6 +23,11 @@ pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
     let gauges = &cluster.store.gauges;
     let mut next_entry_at = Duration::ZERO;
     loop {
+        // Only a checkpoint frees the log. The leader writes its own empty entries.
+        if gauges.wants_entry() && !cluster.leads() && since_boot() >= next_entry_at {
+            next_entry_at = since_boot() + ENTRY_INTERVAL;
+            drop(tokio::time::timeout(REPORT_LIFE / 2, cluster.ask_for_entry()).await);
+        }
         let Some(left_bytes) = gauges.left_bytes().filter(|it| *it < LOW_BYTES) else {
             periodic::next(CHECK_INTERVAL).await;
             continue;
@@ -32,11 +37,6 @@ pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
                 .await;
         if let Some(Ok(SpaceAnswer { has_refused: true })) = answer.as_deref().map(messages::read) {
             gauges.note_refusal();
-            // Only a checkpoint frees the log, and while all puts are refused, there may be no entry to name one by.
-            if since_boot() >= next_entry_at {
-                next_entry_at = since_boot() + ENTRY_INTERVAL;
-                drop(tokio::time::timeout(REPORT_LIFE / 2, cluster.ask_for_entry()).await);
-            }
         }
         periodic::next(REPORT_INTERVAL).await;
     }

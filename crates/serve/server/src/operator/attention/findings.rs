@@ -54,8 +54,7 @@ impl Operator {
     /// A detail has no counter, because a dismissal ends when it changes.
     fn risks(&self) -> BTreeMap<String, Vec<String>> {
         let (server, storage) = (&self.server, &self.server.facts.storage);
-        let (free, kept) = storage.free_and_kept_bytes();
-        let is_disk_low = storage.has_disk() && storage.has_room() && free / 2 < kept;
+        let is_disk_low = storage.has_room() && storage.is_low();
         let lagging: Vec<_> =
             self.survey.lock().lagging.iter().map(|id| format!("member {id}")).collect();
         let mut refusals = server.local().refusals.needing_attention(REFUSAL_NOTICE);

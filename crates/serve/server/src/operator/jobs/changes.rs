@@ -16,7 +16,7 @@ use beanpole_queue::{
 };
 use beanpole_raft::{Refusal, until};
 
-/// How long new jobs wait for memory.
+/// How long new jobs wait for memory, and for disk space.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a job needs beside its body, bytes, until the queue counts it.
@@ -235,7 +235,8 @@ impl Operator {
             return Err(no_capacity("job memory is full"));
         }
         let storage = &self.server.facts.storage;
-        match bodies.iter().all(|bytes| storage.admits(*bytes as usize)) {
+        until(MEMORY_TIMEOUT, || !storage.awaits_space(bodies)).await;
+        match storage.admits(bodies) {
             true => Ok(()),
             false if storage.quorum_allowance().has_refused() => {
                 Err(no_capacity("the disks of other members are full"))

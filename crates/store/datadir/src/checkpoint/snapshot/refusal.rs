@@ -11,7 +11,7 @@ use beanpole_wal::wal::EntryId;
 pub(super) const ROOM_LEFT_BYTES: u64 = 16 << 20;
 
 /// Makes room for `needed` more bytes of a snapshot, or refuses it. A snapshot is this member's next checkpoint, so it may
-/// use the reserve for that. Blocks.
+/// use the space of the spares. Blocks.
 pub(super) fn make_room(checkpoints: &Checkpoints, needed: u64) -> Result<(), Refusal> {
     let bytes = needed.saturating_add(ROOM_LEFT_BYTES);
     let free = checkpoints.make_room(bytes);

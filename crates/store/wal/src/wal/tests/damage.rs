@@ -378,7 +378,7 @@ fn an_open_log_suspects_deleted_and_emptied_files_and_replaces_them() {
         let segments = bench.wal.segments();
         assert!(segments.suspects().is_empty());
 
-        let is_hit = |name: &&String| name.starts_with(prefix) && *name != "reserve";
+        let is_hit = |name: &&String| name.starts_with(prefix);
         disk.list(&dir())
             .unwrap()
             .iter()

@@ -1,6 +1,5 @@
 //! Tests of the log on a full disk, where it waits and does not fail.
 
-use super::overlap::until;
 use super::stepper::{Change, Stepper, check, recover_all, remove_spares, script};
 use super::*;
 use crate::error::{Fault, StorageError};
@@ -70,88 +69,76 @@ fn a_purge_makes_room_on_a_full_disk_even_behind_a_waiting_append() {
     assert_eq!(bench.terms(index - 1, 1000).len(), 2);
 }
 
-const KEPT_BYTES: u64 = 20_000;
-
-/// A log whose disk has `free` bytes left, and which leaves [`KEPT_BYTES`] for checkpoints.
-fn log_that_leaves_space(disk: &SimDisk, free: u64) -> Bench {
-    let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
-    let bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
-    until(|| disk.bytes(&dir().join("reserve")).is_some());
-    disk.set_capacity(Some(disk.used_bytes() + free));
+/// A log that owns its spares, on a disk that is then filled.
+fn owning(disk: &SimDisk) -> Bench {
+    let bench = open(disk);
+    let owned = bench.wal.files().own(LogNeeds::default()).unwrap();
+    assert_eq!(owned, OwnedLog { file_bytes: 1024, is_refused: false, is_cramped: false });
+    disk.set_capacity(Some(0));
     bench
 }
 
-/// A reserve of [`KEPT_BYTES`].
-fn checkpoint_reserve(disk: &SimDisk) -> Arc<Reserve> {
-    let path = Path::new("/reserve");
-    disk.create(path).unwrap().write_all_at(&[0; KEPT_BYTES as usize], 0).unwrap();
-    let reserve = Arc::new(Reserve::new(Arc::new(disk.clone()), path.into()));
-    reserve.load().unwrap();
-    reserve
-}
-
+/// A capacity of zero stands for another program that takes all that is given back.
 #[test]
-fn the_log_does_not_take_the_space_of_checkpoints_through_its_reserve() {
-    let disk = SimDisk::new();
-    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
-    let used = disk.used_bytes();
-    fill(&bench, 0);
-    assert_eq!(disk.used_bytes(), used);
-}
-
-#[test]
-fn the_reserve_of_checkpoints_counts_only_until_it_is_released() {
-    for is_released in [false, true] {
-        let disk = SimDisk::new();
-        let reserve = checkpoint_reserve(&disk);
-        let bench = log_that_leaves_space(&disk, 10_000);
-        bench.wal.count_checkpoint_reserve(&reserve);
-        if is_released {
-            reserve.release().unwrap();
-        }
-        fill(&bench, 0);
-        let free = disk.free_bytes(&dir()).unwrap();
-        let expected = if is_released { KEPT_BYTES - 4096..KEPT_BYTES + 4096 } else { 0..4096 };
-        assert!(expected.contains(&free), "released: {is_released}, free: {free}");
-    }
-}
-
-#[test]
-fn a_log_that_may_borrow_takes_one_short_segment() {
-    let disk = SimDisk::new();
-    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
-    let (index, wait) = fill(&bench, 0);
-    let used = disk.used_bytes();
-    bench.wal.set_may_borrow(true);
-    wait.recv().unwrap();
-    fill(&bench, index + 1);
-    assert_eq!(disk.used_bytes(), used + small_options().segment_bytes_first);
-}
-
-#[test]
-fn a_log_borrows_a_shorter_segment_or_the_reserve_if_nothing_else_fits() {
-    for (free, is_reserve_kept) in [(600, true), (0, false)] {
-        let disk = SimDisk::new();
-        let reserve = checkpoint_reserve(&disk);
-        let bench = log_that_leaves_space(&disk, free);
-        bench.wal.count_checkpoint_reserve(&reserve);
-        let (_, wait) = fill(&bench, 0);
-        bench.wal.set_may_borrow(true);
+fn a_log_goes_on_in_its_own_files_through_purges_and_restarts() {
+    let mut disk = SimDisk::new();
+    let mut bench = owning(&disk);
+    let (used, mut next) = (disk.used_bytes(), 0);
+    for round in 0..20 {
+        let (index, wait) = fill(&bench, next);
+        assert!(index >= next + 3, "round {round} has written {} entries", index - next);
+        let frugal = LogNeeds { is_frugal: round % 2 == 0, ..LogNeeds::default() };
+        assert!(bench.wal.files().own(frugal).unwrap().is_cramped);
+        bench.wal.purge(id(1, index - 1));
         wait.recv().unwrap();
-        assert_eq!(reserve.held_bytes() > 0, is_reserve_kept);
+        next = index + 1;
+        if round % 3 == 0 {
+            disk = disk.kill();
+            disk.set_capacity(Some(0));
+            bench = open(&disk);
+        }
+        assert_eq!(disk.used_bytes(), used, "round {round}");
     }
 }
 
 #[test]
-fn a_start_on_a_nearly_full_disk_returns_the_space_of_its_copy() {
+fn the_rest_of_the_last_file_is_kept_for_a_start() {
     let disk = SimDisk::new();
-    let bench = log_that_leaves_space(&disk, KEPT_BYTES);
-    bench.append(1, 0..2, 100);
-    drop(bench);
-    let used = disk.used_bytes();
-    let options = WalOptions { keep_free_bytes: Arc::new(KEPT_BYTES.into()), ..small_options() };
-    let _bench = try_open(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &dir(), options).unwrap();
-    until(|| disk.used_bytes() <= used);
+    let bench = owning(&disk);
+    bench.wal.set_may_use_rest(false);
+    bench.append(1, 0..11, 100);
+    bench.wal.files().own(LogNeeds::default()).unwrap();
+    let (index, _) = fill(&bench, 11);
+    let killed = disk.kill();
+    killed.set_capacity(Some(0));
+    open(&killed).append(2, index..index + 1, 100);
+}
+
+#[test]
+fn a_log_owns_files_for_long_entries_until_it_gives_them_back() {
+    let disk = SimDisk::new();
+    let bench = open(&disk);
+    let long = LogNeeds { file_bytes: 10_240, ..LogNeeds::default() };
+    assert_eq!(bench.wal.files().own(long).unwrap().file_bytes, 10_240);
+    disk.set_capacity(Some(0));
+    bench.append(1, 0..2, 9000);
+    disk.set_capacity(None);
+    bench.wal.files().own(LogNeeds { is_frugal: true, ..LogNeeds::default() }).unwrap();
+    bench.append(1, 2..3, 100);
+    bench.wal.purge(id(1, 1));
+    bench.append(1, 3..4, 100);
+    bench.wal.files().own(LogNeeds { is_frugal: true, ..LogNeeds::default() }).unwrap();
+    let state = bench.wal.state();
+    assert!(state.segment_bytes + state.spare_bytes <= 4 * 1024, "{state:?}");
+}
+
+#[test]
+fn the_reserve_of_an_older_release_becomes_a_spare() {
+    let disk = SimDisk::new();
+    drop(open(&disk));
+    disk.create(&dir().join("reserve")).unwrap().allocate(1024).unwrap();
+    disk.set_capacity(Some(0));
+    open(&disk).append(1, 0..8, 100);
 }
 
 #[test]
@@ -175,7 +162,7 @@ fn a_log_that_finds_no_room_inside_a_segment_waits_and_does_not_fail() {
     bench.append(1, 0..5, 100);
     disk.set_capacity(Some(0));
     let (index, wait) = fill(&bench, 5);
-    assert_eq!((index, bench.wal.state().full), (5, true));
+    assert_eq!(index, 5);
     disk.set_capacity(None);
     wait.recv().unwrap();
     bench.append(1, 6..40, 100);
@@ -197,33 +184,28 @@ fn a_log_that_finds_no_room_inside_a_segment_waits_and_does_not_fail() {
     assert_eq!(open(&disk).recovered.last, Some(id(1, 39)));
 }
 
-/// The reserve is useless as a segment there, but removing it frees space.
+/// A spare is useless as a segment there, but removing it frees space.
 #[test]
-fn a_log_whose_segments_are_copied_goes_on_with_the_room_of_the_reserve() {
+fn a_log_whose_segments_are_copied_goes_on_with_the_room_of_a_spare() {
     let disk = SimDisk::new();
     disk.copy_on_write();
     let bench = open(&disk);
     bench.append(1, 0..5, 100);
-    let reserve = dir().join("reserve");
-    while disk.bytes(&reserve).is_none() {
-        std::thread::yield_now();
-    }
+    bench.wal.files().own(LogNeeds::default()).unwrap();
     disk.set_capacity(Some(disk.used_bytes()));
     bench.append(1, 5..8, 100);
-    assert!(disk.bytes(&reserve).is_none() && bench.failed.lock().is_none());
+    assert!(bench.failed.lock().is_none());
     drop(bench);
     assert_eq!(open(&disk).recovered.last, Some(id(1, 7)));
 }
 
-/// The reserve and the spares cannot take a copy of the last segment there, but removing them frees space.
+/// The spares cannot take a copy of the last segment there, but removing them frees space.
 #[test]
 fn a_log_whose_segments_are_copied_opens_on_a_full_disk_whenever_the_power_fails() {
     let disk = SimDisk::new();
     let bench = open(&disk);
     bench.append(1, 0..30, 100);
-    while disk.bytes(&dir().join("reserve")).is_none() {
-        std::thread::yield_now();
-    }
+    bench.wal.files().own(LogNeeds::default()).unwrap();
     drop(bench);
     let full = || {
         let full = disk.kill();
@@ -246,7 +228,7 @@ fn a_log_whose_segments_are_copied_opens_on_a_full_disk_whenever_the_power_fails
     open(&full()).append(1, 30..31, 100);
 }
 
-/// There is no reserve either, so the last segment is written again in place.
+/// There is no spare either, so the last segment is written again in place.
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_fails_at_a_start_on_a_full_disk() {
     let changes = script(11, 60);

@@ -86,7 +86,8 @@ impl Slow {
             self.until_acknowledged((index + 3 - NEXT) as usize);
         }
         until(|| {
-            self.disk.bytes(&dir().join("log-2")).is_some() && self.bench.wal.spare_bytes() > 0
+            self.disk.bytes(&dir().join("log-2")).is_some()
+                && self.bench.wal.state().spare_bytes > 0
         });
         self.acknowledged.lock().clear();
         let held = self.hold(SEALING - 2);

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 
 use super::super::lanes::Write;
 use super::super::recovery::recover;
-use super::super::shared::{Shared, Spare};
+use super::super::shared::Shared;
+use super::super::shared::Spare;
 use super::super::writer::{Receipt, Room, Writer};
 use super::crash::{check_survivor, crashes};
 use super::stepper::{Change, Model, no_background, recover_all, remove_spares, script};
@@ -101,7 +102,7 @@ impl Overlapper {
     /// Fills a spare like the background writer, and has it named.
     fn prepare_next(&mut self) -> Option<()> {
         if self.shared.spare_bytes() == 0 {
-            let path = self.shared.spare_path();
+            let path = self.shared.spare_path(true);
             let draft = ZeroFill::run_now(&self.shared.disk, dir().join("blank-0"), SEGMENT_BYTES);
             let file = draft.ok()?.rename(&path).ok()?;
             self.shared.offer_spare(Spare::new(path, SEGMENT_BYTES, true, file));

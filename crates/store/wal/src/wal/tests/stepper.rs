@@ -262,7 +262,7 @@ impl Stepper {
     }
 
     fn idle(&mut self) -> Result<(), StorageError> {
-        self.writer.push_mark()?;
+        self.writer.push_mark();
         self.writer.write()?;
         self.writer.sync()?;
         self.writer.write_manifest()

@@ -1,5 +1,7 @@
 //! Keeps `hard` up to date, and recycles the segments that it no longer names.
 
+use std::sync::Arc;
+
 use super::{Receipt, Writer};
 use crate::error::StorageError;
 use crate::wal::hard::Manifest;
@@ -73,7 +75,10 @@ impl Writer {
 
     fn recycle_unnamed(&mut self) -> Result<(), StorageError> {
         let (first, wanted) = (self.hard.state().first, self.next_bytes());
-        let mut unnamed = self.purged_segments.extract_if(.., |segment| segment.number < first);
-        unnamed.try_for_each(|segment| self.shared.recycle(segment, wanted))
+        // One that is being read waits for the next update. There are no new readers, because the index no longer has it.
+        let mut unnamed = self
+            .purged_segments
+            .extract_if(.., |it| it.number < first && Arc::strong_count(it) == 1);
+        unnamed.try_for_each(|segment| self.shared.recycle(&segment, wanted))
     }
 }

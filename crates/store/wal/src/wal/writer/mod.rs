@@ -29,6 +29,9 @@ const WRITE_BYTES_MAX: usize = 4 << 20;
 /// The page size of the system's cache, or a multiple of it.
 const PAGE_BYTES: u64 = 4096;
 
+/// See [`Wal::set_may_use_rest`](super::Wal::set_may_use_rest).
+pub(super) const REST_PART: u64 = 4;
+
 /// Every segment reserves space for the record that ends it.
 pub(super) const SEAL_BYTES: u64 = HEADER_BYTES as u64;
 
@@ -147,7 +150,7 @@ impl Writer {
     ) -> Result<Room, StorageError> {
         let expected = next_after(self.at.last);
         assert!(id.index == expected, "entry {} after {expected}", id.index);
-        // Without space for another segment, a damaged one is better than none.
+        // Without space for another segment, it stays in this one.
         if self.must_leave_segment() && self.leave_segment()? == Room::Busy {
             return Ok(Room::Busy);
         }
@@ -202,13 +205,11 @@ impl Writer {
     }
 
     /// Pushes a mark, unless it would need a new segment: it is useful, but not necessary.
-    pub(super) fn push_mark(&mut self) -> Result<(), StorageError> {
+    pub(super) fn push_mark(&mut self) {
         let fits = self.at.offset + SEAL_BYTES + HEADER_BYTES as u64 <= self.at.segment.bytes;
         if fits && !self.at.is_sealed {
-            let room = self.push_small(Kind::Mark, &Bytes::new())?;
-            assert!(room == Room::Taken, "a mark that fits finds room");
+            self.append(&Content { kind: Kind::Mark, id: EntryId::default(), fill: &|_| {} });
         }
-        Ok(())
     }
 
     /// Writes the buffer.
@@ -313,7 +314,7 @@ impl Writer {
         assert!(length <= ENTRY_BYTES_MAX, "an entry of {length} bytes");
         self.buffer.resize(start + record::record_bytes(length), 0);
         let end = self.at.offset + self.buffer.len() as u64;
-        if self.at.is_sealed || end + SEAL_BYTES > self.at.segment.bytes {
+        if self.at.is_sealed || end + SEAL_BYTES > self.usable_bytes() {
             let record = self.buffer.split_off(start);
             if self.detached > 0 {
                 return Ok(Room::Busy);
@@ -331,6 +332,13 @@ impl Writer {
             self.write()?;
         }
         Ok(Room::Taken)
+    }
+
+    /// The part of the segment that records may fill now.
+    fn usable_bytes(&self) -> u64 {
+        let Shared { full, may_use_rest, .. } = &*self.shared;
+        let is_held = full.load(Ordering::Relaxed) && !may_use_rest.load(Ordering::Relaxed);
+        self.at.segment.bytes - if is_held { self.at.segment.bytes / REST_PART } else { 0 }
     }
 
     /// Writes the header of the record at `start` in the buffer, and updates the position.

@@ -78,7 +78,9 @@ impl Writer {
     }
 
     pub(super) fn must_leave_segment(&self) -> bool {
-        self.shared.is_retired(&self.at.segment) && !self.shared.full.load(Ordering::Relaxed)
+        let (shared, segment) = (&self.shared, &self.at.segment);
+        shared.is_retired(segment) && !shared.full.load(Ordering::Relaxed)
+            || shared.can_shorten(segment.bytes)
     }
 
     /// Begins the next segment before this one is full. Whatever has damaged this one may have hit the other files too.
@@ -125,7 +127,8 @@ impl Writer {
     /// The wanted length of the next segment.
     pub(super) fn next_bytes(&self) -> u64 {
         let options = &self.shared.options;
-        let doubled = self.at.segment.bytes.saturating_mul(2);
+        let doubled =
+            if self.shared.is_frugal() { 0 } else { self.at.segment.bytes.saturating_mul(2) };
         doubled.max(options.segment_bytes_first).min(options.segment_bytes_max)
     }
 
@@ -176,8 +179,6 @@ impl Writer {
         (self.at.offset, self.at.is_sealed) = (0, false);
         self.buffer.extend_from_slice(&head.encode());
         self.frame = Frame::new(self.shared.options.owner, number);
-        self.shared.reserve.set_wanted(bytes.min(self.shared.options.segment_bytes_first));
-        self.shared.refill_reserve();
         self.events.push(Event::Segment(Arc::clone(&self.at.segment.listed)));
         self.points.demand();
         self.repeat();
