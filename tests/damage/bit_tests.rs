@@ -85,6 +85,27 @@ fn one_flipped_bit_costs_a_single_server_nothing() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn a_restored_server_soon_has_a_second_checkpoint() {
+    let machine = Machine::new();
+    let start = |dir| machine.serve(&format!("-b {dir} -l unix:socket"), "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let mut server = start("old");
+    put_jobs(&mut client(), 100);
+    machine.output("backup -b old --to backup");
+    server.kill();
+    machine.output("restore --from backup --data-dir data");
+    let (mut server, data) = (start("data"), machine.path("data"));
+    wait_until("there are two", PATIENCE, || {
+        files(&data.join("checkpoints"), "checkpoint-").len() == 2
+    });
+    server.kill();
+    flip((checkpoint(&data, 0), 1000));
+    let _server = start("data");
+    expect_jobs(&mut client(), 100);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn one_flipped_bit_on_each_of_three_members_costs_nothing() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs = 5000;

@@ -98,6 +98,20 @@ fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
 
 #[test]
 #[ignore = "long: .ci/run damage"]
+fn many_damaged_bodies_in_a_row_do_not_stall_the_server() {
+    let (machine, damaged) = (Machine::new(), COLD..COLD + 100);
+    let _server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let mut worker = Client::unix(&machine.path("socket")).unwrap();
+    put_jobs(&mut worker, JOBS);
+    damaged.clone().for_each(|id| flip_job(&machine.path("data"), id));
+    // One reserve passes over all of them, and its reply has to come within `PATIENCE`.
+    expect_reserves(&mut worker, 1..COLD);
+    expect_reserves(&mut worker, [damaged.end]);
+    damaged.for_each(|id| until_state(&mut worker, id, "buried"));
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
 fn a_job_that_is_set_aside_can_be_kicked_once_a_restart_has_rebuilt_it() {
     let machine = Machine::new();
     let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");

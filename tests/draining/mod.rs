@@ -1,5 +1,6 @@
 //! Workers finish all jobs on a disk that another program keeps full, on real file systems.
 
+mod growth_tests;
 mod ledger;
 mod outdated_tests;
 mod servers;

@@ -61,3 +61,26 @@ fn a_member_whose_old_state_leaves_no_space_for_the_snapshot_catches_up_and_vote
     cluster.wait_in_step_of(2);
     delete(&mut cluster.client(away), &new);
 }
+
+#[test]
+#[ignore = "long: .ci/run draining"]
+fn a_small_snapshot_fits_into_the_space_that_a_member_owns() {
+    let _alone = alone();
+    let options = ClusterOptions { disk_size: Some(DISK_BYTES), ..cluster_options() };
+    let mut cluster = match Cluster::start_with(options) {
+        Ok(cluster) => cluster,
+        Err(why) => return left_out(&format!("the fault full-disk: {why}")),
+    };
+    let leader = cluster.leader();
+    let (away, mut client) = (cluster.follower_beside(leader), cluster.client(leader));
+    cluster.kill(away);
+    cluster.disk(away).unwrap().keep_full().unwrap();
+    let ids = put_until_full(&mut client);
+    delete(&mut client, &ids[7..]);
+    cluster.spawn(away);
+    cluster.wait_for("it to catch up", Duration::from_secs(60), |it| it.in_step(3));
+    assert!(cluster.log(away).contains("checkpoint taken over"), "{}", cluster.log(away));
+    cluster.kill(leader);
+    cluster.wait_in_step_of(2);
+    delete(&mut cluster.client(away), &ids[..7]);
+}

@@ -8,7 +8,9 @@ use beanpole_testbed::FileSystem;
 use super::ledger::Ledger;
 use super::servers::Servers;
 use super::worker::Worker;
-use crate::support::{LoopDisk, Machine, Server, ServerOptions, Target, alone, left_out, now};
+use crate::support::{
+    LoopDisk, Machine, Server, ServerOptions, Target, alone, left_out, now, wait_until,
+};
 
 const BODY_BYTES: usize = 60_000;
 const BATCH: usize = 10;
@@ -34,6 +36,30 @@ fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
         std::thread::sleep(Duration::from_millis(200));
     }
     println!("| After a burst | {peak} MiB | {} MiB after {:.0?} |", kept(), now() - finished);
+}
+
+#[test]
+#[ignore = "long: .ci/run draining"]
+fn the_few_buried_jobs_of_a_burst_do_not_keep_its_space() {
+    let (_alone, host) = (alone(), Machine::new());
+    let mut server = start(&host.path("data"), "96M");
+    let (mut client, body) = (server.connect(), [b'x'; BODY_BYTES]);
+    (0..6000).for_each(|_| assert!(client.put("0 0 600", &body).unwrap().starts_with("INSERTED")));
+    for id in 1..=6000 {
+        client.expect_prefix("reserve", &format!("RESERVED {id} "));
+        match id % 25 {
+            0 => client.expect(&format!("bury {id} 0"), "BURIED"),
+            _ => client.expect(&format!("delete {id}"), "DELETED"),
+        }
+    }
+    let mib = |folder| {
+        let files = std::fs::read_dir(host.path("data").join(folder)).unwrap().flatten();
+        files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20
+    };
+    let is_back = || mib("runs") < 40 && mib("wal") + mib("checkpoints") < 200;
+    wait_until("most of the space is back", Duration::from_secs(60), is_back);
+    client.expect("kick 1000", "KICKED 240");
+    client.expect_prefix("reserve", "RESERVED 25 60000\r\nxxx");
 }
 
 #[test]

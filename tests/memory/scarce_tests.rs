@@ -19,7 +19,7 @@ const AGENT_BYTES: u64 = 64 << 20;
 const SMALL: usize = 60_000;
 const LARGE: usize = 8_000_000;
 
-/// How long clients neither read nor finish their puts. A correct server passes with any time.
+/// How long clients neither read nor finish their puts. It is shorter than the time after which they are disconnected.
 const SLOWNESS: Duration = Duration::from_secs(2);
 
 /// So many clients, each of which pipelines so many commands for jobs of this size.
@@ -130,6 +130,39 @@ fn thousands_of_connections_take_turns() {
 #[ignore = "long: .ci/run variants"]
 fn large_jobs_take_turns() {
     Crowd { clients: 40, depth: 1, size: LARGE }.works_on_a_scarce_host();
+}
+
+#[test]
+#[ignore = "long: .ci/run variants"]
+fn clients_that_stop_reading_or_sending_do_not_block_a_worker() {
+    let Some(_) = group(LEFT_BYTES) else { return };
+    let _alone = alone();
+    let cluster = start(Some(LEFT_BYTES), 2 * LARGE);
+    let mut worker = cluster.client(0);
+    assert_eq!(worker.put("0 3600 60", &vec![b'x'; 2 * LARGE]).unwrap(), "INSERTED 1");
+    assert_eq!(worker.put("0 0 60", b"small").unwrap(), "INSERTED 2");
+    let half_put = format!("put 0 0 60 {}\r\n{}", 2 * LARGE, "x".repeat(SMALL));
+    let _stalled = ["peek 1\r\n", "peek 1\r\n", &half_put, "peek 1\r\n"].map(|input| {
+        let mut client = cluster.client(0);
+        client.send(input.as_bytes()).unwrap();
+        client
+    });
+    thread::sleep(SLOWNESS);
+    worker.expect("reserve-with-timeout 0", "RESERVED 2 5\r\nsmall");
+}
+
+#[test]
+#[ignore = "long: .ci/run variants"]
+fn a_start_with_large_jobs_leaves_room_for_their_copies() {
+    const SIZE: usize = 20_000_000;
+    let Some(_) = group(LEFT_BYTES) else { return };
+    let _alone = alone();
+    let mut cluster = start(Some(300 << 20), SIZE);
+    Crowd { clients: 1, depth: 15, size: SIZE }.fill(cluster.client(0));
+    cluster.kill(0);
+    cluster.restart(0);
+    cluster.client(0).expect_prefix("peek 15", "FOUND 15 20000000");
+    assert_eq!(cluster.memory_group(0).expect("it has one").oom_kills(), 0);
 }
 
 #[test]

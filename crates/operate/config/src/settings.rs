@@ -155,8 +155,7 @@ declare_settings! {
         #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
         finished_memory: Option<u64> = Kind::Size;
 
-        /// Refuse puts when free disk space, excluding the checkpoint reserve, is below BYTES; also with K,
-        /// M or G (default 8M)
+        /// Refuse puts when free disk space is below BYTES; also with K, M or G (default 8M)
         #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
         disk_free_min: Option<u64> = Kind::Size, Shared(|| limits::DISK_FREE_MIN_FLOOR);
 

@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-use beanpole_system::memory::{Claim, Transit};
+use beanpole_system::memory::{Claim, STALL_MAX, Transit};
 use beanpole_system::net::READ_BYTES_MAX;
 
 /// Replaces [`READ_BYTES_MAX`] while memory is short.
@@ -57,6 +57,19 @@ impl Buffers {
                 false => Poll::Pending,
             })
             .await;
+        }
+    }
+
+    /// Completes once a library that does not send its body has kept others from their turns for too long.
+    pub(super) async fn stalled(&self) {
+        if self.missing == 0 || !self.claim.has_asked() {
+            return std::future::pending().await;
+        }
+        loop {
+            tokio::time::sleep(STALL_MAX).await;
+            if self.claim.transit().has_line() {
+                return;
+            }
         }
     }
 

@@ -153,7 +153,11 @@ async fn read(socket: &Socket, input: &mut BytesMut, buffers: &Buffers) -> io::R
     // A library that sends without a pause must not starve the others.
     consume_budget().await;
     loop {
-        socket.ready(Interest::READABLE).await?;
+        tokio::select! {
+            biased;
+            ready = socket.ready(Interest::READABLE) => ready?,
+            () = buffers.stalled() => return Err(io::ErrorKind::TimedOut.into()),
+        };
         // An empty buffer is freed, because most connections are idle most of the time.
         if input.is_empty() {
             *input = BytesMut::new();

@@ -83,12 +83,15 @@ impl Settings {
     }
 
     pub(crate) fn memory_shares(&self) -> memory::Memory {
+        // A job is copied on its way from the log to a run file or a client, and several can be under way.
+        const LARGEST_JOB_COPIES: u64 = 8;
+        let copies_bytes = LARGEST_JOB_COPIES * u64::from(self.job_size_max);
         memory::Memory::with_finished(
             self.memory_budget(),
             self.data_dir.is_some(),
             self.finished_memory,
         )
-        .within(memory::available_bytes)
+        .within(move || Some(memory::available_bytes()?.saturating_sub(copies_bytes)))
     }
 
     /// What `stats` reports as `binlog-max-size`, bytes.

@@ -107,8 +107,9 @@ impl RunSet {
         })
     }
 
-    /// Chooses a run with bodies in files that are mostly dead.
-    fn plan_moving(&self, durable: &BTreeMap<u64, &ActiveRun>) -> Option<CompactionPlan> {
+    /// The files whose bodies are mostly dead, each with its live bytes, and the dead bytes of all of them. `None` if moving
+    /// the live bodies would free too little.
+    pub fn wasted_files(&self) -> Option<(BTreeMap<RunUid, u64>, u64)> {
         let (mut all, mut dead, mut wasted) = (0, 0, BTreeMap::new());
         for (uid, part) in &self.needed {
             let bytes = part.run.bodies_bytes();
@@ -118,9 +119,12 @@ impl RunSet {
                 wasted.insert(*uid, part.live.bytes);
             }
         }
-        if dead == 0 || dead < all / DEAD_PART {
-            return None;
-        }
+        (dead > 0 && dead >= all / DEAD_PART).then_some((wasted, dead))
+    }
+
+    /// Chooses a run with bodies in files that are mostly dead.
+    fn plan_moving(&self, durable: &BTreeMap<u64, &ActiveRun>) -> Option<CompactionPlan> {
+        let (wasted, _) = self.wasted_files()?;
         let wasted_by = |active: &ActiveRun| -> Vec<RunUid> {
             let file = active.run.file().expect("only durable runs were given");
             let files = file.references().iter().copied().chain([active.run.uid]);

@@ -47,6 +47,8 @@ pub(super) struct RunWriter<S> {
     draft: Option<DraftFile>,
     /// Bytes that are not written yet.
     buffer: BytesMut,
+    /// What is not in the buffer yet of a body. A large one is not copied as a whole.
+    body: Bytes,
     hasher: Hasher,
     ids: IdSorter,
     records: RecordArea,
@@ -100,6 +102,7 @@ impl<S: Source> RunWriter<S> {
             phase: Phase::Bodies,
             draft: None,
             buffer: BytesMut::from(&head[..]),
+            body: Bytes::new(),
             hasher: Hasher::new(),
             records: RecordArea::default(),
             id_ranges: Vec::new(),
@@ -136,10 +139,14 @@ impl<S: Source> RunWriter<S> {
     /// of ids has written.
     fn advance(&mut self) -> Result<u64, StorageError> {
         match self.phase {
+            Phase::Bodies if !self.body.is_empty() => {
+                let piece = self.body.split_to(self.body.len().min(PIECE_BYTES_MAX));
+                self.buffer.extend_from_slice(&piece);
+            }
             Phase::Bodies => match self.source.next_body()? {
                 NextBody::Later => {}
                 NextBody::Body(body) => {
-                    self.buffer.extend_from_slice(&body);
+                    self.body = body;
                     self.bodies += 1;
                 }
                 NextBody::End => {

@@ -38,6 +38,10 @@ const COPY_BYTES: usize = 256;
 /// A measurement of the resident size lasts this long, unless the process may be near its budget.
 const RESIDENT_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// How often hot jobs are evicted for the sake of dead bytes, and for how many at least.
+const WASTE_INTERVAL: Duration = Duration::from_secs(10);
+const WASTED_BYTES_MIN: u64 = 64 << 20;
+
 pub(crate) struct Compaction {
     cold: ColdRuns,
     /// Notified when the background writer has finished a run file, or failed.
@@ -48,6 +52,8 @@ pub(crate) struct Compaction {
     scheduler: Scheduler,
     /// When the resident size was last measured, and the result in bytes.
     measured: (Duration, u64),
+    /// When the dead bytes in files that are mostly dead were last counted, and the result.
+    wasted: (Duration, u64),
 }
 
 /// Begins compactions of run files, with pauses after failures.
@@ -77,6 +83,7 @@ impl Compaction {
             now,
             scheduler,
             measured: (Duration::ZERO, 0),
+            wasted: (Duration::ZERO, 0),
         }
     }
 
@@ -93,6 +100,7 @@ impl Compaction {
                 let _state = state.lock();
                 self.write_and_compact(state)
             };
+            self.release_wasted_files(state);
             self.measure(state, host);
             state.evict();
             self.background.set_pace(self.pace());
@@ -119,6 +127,23 @@ impl Compaction {
             self.scheduler.advance(set, &self.cold, state, now);
             !errors.is_empty()
         })
+    }
+
+    /// Evicts the jobs that keep files which are mostly dead, such as the few buried ones of a burst. Compactions can then
+    /// move their bodies.
+    fn release_wasted_files(&mut self, state: &SharedState) {
+        let (now, (at, dead_before)) = ((self.now)(), self.wasted);
+        if now < at + WASTE_INTERVAL {
+            return;
+        }
+        let is_idle = |set: &RunSet| !set.is_compacting() && !set.is_out_of_room();
+        let wasted = self.cold.with(|set| set.wasted_files().filter(|_| is_idle(set)));
+        let (files, dead) = wasted.unwrap_or_default();
+        self.wasted = (now, dead);
+        // The search of all hot jobs is not repeated in vain.
+        if dead >= WASTED_BYTES_MIN && dead != dead_before {
+            state.lock().queue.evict_users_of(&files.keys().map(|uid| uid.0).collect());
+        }
     }
 
     fn measure<H: Host>(&mut self, state: &SharedState, host: &H) {

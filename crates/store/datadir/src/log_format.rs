@@ -1,5 +1,7 @@
 //! Lets the log use what the format of the directory allows.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use beanpole_wal::wal::Wal;
 
 /// The first format whose log has padding records, which overlapping writes need.
@@ -16,4 +18,12 @@ pub(crate) fn follow_format(wal: &Wal, format: u32) {
     if format >= SUMS {
         wal.allow_sums();
     }
+}
+
+/// The first format in which the file of a checkpoint may be longer than its content.
+const LONG_FILES: u32 = 7;
+
+/// The length, up to `wanted`, that a spare may keep when it becomes a checkpoint in a directory of this `format`.
+pub(crate) fn kept_bytes_max(format: &AtomicU32, wanted: u64) -> u64 {
+    if format.load(Ordering::Relaxed) >= LONG_FILES { wanted } else { 0 }
 }

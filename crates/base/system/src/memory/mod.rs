@@ -31,7 +31,7 @@ pub use arenas::share_arena_if_limited;
 pub use available::available_bytes;
 pub use machine::{Machine, resident_bytes};
 pub use scarcity::Scarcity;
-pub use transit::{Claim, Transit};
+pub use transit::{Claim, STALL_MAX, Transit};
 pub use trim::return_unused;
 
 /// Reserved for memory that no share counts, bytes: up to 20 MiB of code, stacks, and free memory that

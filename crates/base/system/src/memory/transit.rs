@@ -5,7 +5,8 @@
 //! - What it can do without, such as the replies to pipelined commands, is *optional*. It gets none of that while
 //!   memory is short, and then has one command under way at a time.
 //! - For the one body without which it cannot go on, it waits for its *turn*. Turns are given in order of arrival, as
-//!   long as the limit is not reached. Optional memory never delays them, so every connection makes progress.
+//!   long as the limit is not reached. Optional memory never delays them, and a client that delays them for [`STALL_MAX`]
+//!   is disconnected, so every connection makes progress.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -13,6 +14,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -20,6 +22,9 @@ use tokio::sync::Notify;
 use super::allowance::READING_INTERVAL;
 use super::scarcity::Probe;
 use crate::offload;
+
+/// How long a client that has no job may neither read its reply nor send its body while others wait for that memory.
+pub const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The lowest limit, bytes. It is more than the share for connections in the smallest budget.
 const FLOOR_BYTES: u64 = 8 << 20;
@@ -112,6 +117,11 @@ impl Transit {
     /// `turn_bytes_max`.
     pub fn is_overrun(&self, turn_bytes_max: u64) -> bool {
         !self.fits(self.turns.lock().bytes.saturating_sub(turn_bytes_max) / 2)
+    }
+
+    /// Whether a connection waits for its turn.
+    pub fn has_line(&self) -> bool {
+        !self.turns.lock().line.is_empty()
     }
 
     /// The memory of all claims, bytes.

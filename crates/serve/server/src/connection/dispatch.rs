@@ -129,6 +129,9 @@ impl Dispatcher<'_> {
         match Action::try_from(command) {
             Ok(action) => match self.pipeline.repeated(&action) {
                 Some(reply) => self.answer(reply, Some(name)),
+                None if self.server.lacks_space_for(&action) => {
+                    self.answer(Reply::OutOfMemory, Some(name))
+                }
                 None => self.op(name, action),
             },
             Err(Command::Quit) => return Dispatched::Quit,

@@ -459,6 +459,7 @@ impl Connection {
             biased;
             ready = self.stream.ready(interest) => ready?,
             () = woken => return Ok(Woken::Other),
+            () = self.end_if_stalled(reads) => return Ok(Woken::Other),
         };
         if !reads {
             let ends = !has_said_all && ready.is_read_closed();

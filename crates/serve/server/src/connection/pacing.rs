@@ -1,9 +1,11 @@
 //! Counts the memory of a plain connection, and makes it wait while too little is available.
 //!
 //! The share for connections is fixed, and what exceeds it is refused. The available memory only ever makes a client
-//! wait, by the rule of [`Transit`](beanpole_system::memory::Transit), with one exception: [`Connection::accept_job`].
+//! wait, by the rule of [`Transit`](beanpole_system::memory::Transit), except for
+//! [`Connection::accept_job`] and [`Connection::end_if_stalled`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_metrics::Cause;
 use beanpole_protocol::{Command, Request};
@@ -11,7 +13,11 @@ use beanpole_protocol::{Command, Request};
 use super::charge::Charge;
 use super::{Connection, ConnectionState, SHORT_READ_BYTES_MAX};
 use crate::context::{CONNECTION_BYTES, Client as _};
+use beanpole_system::memory::STALL_MAX;
 use beanpole_system::net::READ_BYTES_MAX;
+
+/// Replaces [`STALL_MAX`] for a worker, which may be busy with an earlier job that it would lose.
+const WORKER_STALL_MAX: Duration = Duration::from_secs(60);
 
 impl Connection {
     /// Updates its charge, and ends a turn that it no longer needs.
@@ -81,6 +87,22 @@ impl Connection {
         }
         // Charged at once, because the same batch may have jobs for many others.
         charge.claim.set_unsent(charge.output as u64 + bytes);
+    }
+
+    /// Closes the connection once its client has kept others from their turns for too long. Until then the caller waits
+    /// for that client to read a reply or, if it `reads`, to send a body.
+    pub(super) async fn end_if_stalled(&self, reads: bool) {
+        let patience = self.with_state(|ConnectionState { charge, .. }| {
+            let has_memory = charge.output > 0 || reads && charge.missing > 0 && charge.has_turn();
+            has_memory.then_some(if charge.has_had_job { WORKER_STALL_MAX } else { STALL_MAX })
+        });
+        let Some(patience) = patience else { return std::future::pending().await };
+        tokio::time::sleep(patience).await;
+        while !self.server.clients.transit().has_line() {
+            tokio::time::sleep(STALL_MAX).await;
+        }
+        self.server.local().refusals.count(Cause::Connections, None);
+        self.cut();
     }
 
     fn job_bytes(&self) -> u64 {

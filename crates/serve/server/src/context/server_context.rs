@@ -30,7 +30,7 @@ use beanpole_finished::Position;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
+    Action, ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
     SessionId,
 };
 use beanpole_raft::{
@@ -181,9 +181,28 @@ impl ServerContext {
 
     /// Like [`Self::try_read_local`], but only if this member may send another early op.
     pub(crate) fn if_early<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
-        let unapplied = self.outbox.early_ops() as u64;
-        let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
-        self.try_read_local(|queue| accepts(queue).then(|| read(queue))?)
+        self.try_read_local(|queue| self.accepts_early_ops(queue).then(|| read(queue))?)
+    }
+
+    fn accepts_early_ops(&self, queue: &Queue) -> bool {
+        !self.is_stopping()
+            && queue.accepts_early_ops(self.outbox.early_ops() as u64)
+            && !self.facts.storage.refuses_tubes()
+    }
+
+    /// Whether a command would make the state outgrow a full disk, although it adds no job.
+    pub(crate) fn lacks_space_for(&self, action: &Action) -> bool {
+        let storage = &self.facts.storage;
+        match action {
+            Action::Release { .. }
+            | Action::Bury { .. }
+            | Action::Kick { .. }
+            | Action::KickJob { .. } => storage.refuses_recalls(),
+            Action::Use { tube } | Action::Watch { tube } if storage.refuses_tubes() => {
+                self.try_read_local(|queue| Some(!queue.has_tube(tube))).unwrap_or(false)
+            }
+            _ => false,
+        }
     }
 
     /// Keeps [`Self::views`] up to date. Never completes.
@@ -198,8 +217,7 @@ impl ServerContext {
                 offer.has_room = !offer.refuses_puts && self.clients.invites_channels();
                 offer.epoch = self.state.upgrade().and_then(|state| {
                     let queue = &state.lock().queue;
-                    let unapplied = self.outbox.early_ops() as u64;
-                    queue.session_epoch().filter(|_| queue.accepts_early_ops(unapplied))
+                    queue.session_epoch().filter(|_| self.accepts_early_ops(queue))
                 });
             }
             self.views.update(member.view(), offer);

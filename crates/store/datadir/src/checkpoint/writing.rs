@@ -4,7 +4,7 @@
 //! entries, and the background writer writes the file.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use beanpole_cold::{Frozen, RunState, Unwritten};
@@ -30,19 +30,20 @@ use crate::cold::ColdRuns;
 use crate::damage::DataFile;
 use crate::history::{CheckpointMade, History};
 use crate::host::Host;
+use crate::log_format::kept_bytes_max;
 use crate::snapshot_source::{RunsToSend, Transfers};
 use crate::space::due::{CheckpointLimits, Due, LogRoom, Usage};
 use crate::space::gauges::OwnedSpace;
 use crate::state::{SharedState, State};
-
-/// The first format in which the file of a checkpoint may be longer than its content.
-const LONG_FILES: u32 = 7;
 
 /// A checkpoint that is wanted by another member is replaced only if that saves so many bytes.
 const SAVED_BYTES_MIN: u64 = 1 << 20;
 
 /// The least time between a checkpoint and one that only frees space.
 const REST: Duration = Duration::from_millis(500);
+
+/// The log gets this part of a short segment at a time from the spares.
+const LOAN_PART: u64 = 4;
 
 /// The recent ops are counted over this time.
 const RECENT: Duration = Duration::from_secs(10);
@@ -150,6 +151,8 @@ pub(crate) struct Pacing {
     counted: Option<(Duration, u64, u64)>,
     /// Whether the last attempt has found the disk full.
     was_full: bool,
+    /// The segment in which the log was when it last got space of the spares.
+    lent_in: Option<u64>,
 }
 
 impl Pacing {
@@ -203,6 +206,8 @@ impl Checkpointer {
                 _ => LogRoom::Ample,
             },
             has_uncovered_segment: log.before_current.map(|id| id.index) > self.newest_index(),
+            lacks_fallback: newest
+                .is_some_and(|it| log.purged.is_some_and(|to| to.index >= it.index)),
             has_failed: state.checkpoint_failure().is_some(),
             recent_ops: self.pacing.recent_ops(ops),
         };
@@ -261,14 +266,19 @@ impl Checkpointer {
         true
     }
 
-    /// Gives the log a segment's worth of the spares, which are too short for a checkpoint until workers have deleted jobs.
-    async fn lend_to_log(&self, space: &OwnedSpace) -> Result<(), StorageError> {
-        let (checkpoints, unit) = (self.checkpoints.clone(), space.unit);
+    /// Gives the log some space of the spares, which are too short for a checkpoint until workers have deleted jobs.
+    async fn lend_to_log(&mut self, space: &OwnedSpace) -> Result<(), StorageError> {
+        let segment = self.wal.state().current_segment;
+        // Another program has taken the last loan, and would take the next.
+        if self.pacing.lent_in.replace(segment) == Some(segment) {
+            return Ok(());
+        }
+        let (checkpoints, loan) = (self.checkpoints.clone(), space.unit / LOAN_PART);
         offload::blocking(move || {
             let spares = checkpoints.owned()?.spares.into_iter().zip(0..);
             let shortest = spares.filter(|(length, _)| *length > 0).min();
             shortest.map_or(Ok(()), |(length, at)| {
-                checkpoints.resize_spare(at, length, length.saturating_sub(unit))
+                checkpoints.resize_spare(at, length, length.saturating_sub(loan))
             })
         })
         .await
@@ -318,7 +328,8 @@ impl Checkpointer {
     ) -> Result<(), NoCheckpoint> {
         let is_in_spare = self.choose_file(state, space, host).await;
         let evicted = state.memory().evicted();
-        let made = self.make_in(state, is_in_spare.then(|| self.kept_bytes_max(space)), host).await;
+        let most = kept_bytes_max(&self.level, space.measured().length_max.max(2 * space.need()));
+        let made = self.make_in(state, is_in_spare.then_some(most), host).await;
         if made.is_ok() {
             space.note_checkpoint(evicted);
         }
@@ -329,12 +340,6 @@ impl Checkpointer {
             self.lend_to_log(space).await?;
         }
         made
-    }
-
-    /// The length that a spare keeps when it becomes a checkpoint.
-    fn kept_bytes_max(&self, space: &OwnedSpace) -> u64 {
-        let most = space.measured().length_max.max(2 * space.need());
-        if self.level.load(Ordering::Relaxed) >= LONG_FILES { most } else { 0 }
     }
 
     /// With `kept_bytes_max`, it overwrites a spare.

@@ -44,7 +44,7 @@ impl Store {
         let (DataFile::Run(uid), Some(cold)) = (file, self.cold()) else { return };
         cold.with(|set| set.abandon(RunUid(uid)));
         if !cold.with(|set| set.is_out_of_room()) {
-            self.state.lock().queue.evict_users_of(uid);
+            self.state.lock().queue.evict_users_of(&[uid].into());
         }
     }
 

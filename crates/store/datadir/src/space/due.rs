@@ -78,6 +78,8 @@ pub(crate) struct Usage {
     pub log_room: LogRoom,
     /// The log has a finished segment that the newest checkpoint does not cover.
     pub has_uncovered_segment: bool,
+    /// The log no longer reaches back to an older checkpoint, so damage to the newest would stop a start.
+    pub lacks_fallback: bool,
     /// The last attempt to make a checkpoint has failed.
     pub has_failed: bool,
 }
@@ -102,7 +104,7 @@ pub(crate) struct Due {
     pub checkpoint: bool,
     /// Remove the log that the newest checkpoint covers, though the older one needs it.
     pub purge: bool,
-    /// Write an empty entry. A checkpoint would free space, but there is no new entry since the last one.
+    /// Write an empty entry. A checkpoint would be useful, but there is no new entry since the last one.
     pub entry: bool,
     /// Let the log fill its last file, because no checkpoint can free another until it has done so.
     pub use_rest: bool,
@@ -132,16 +134,18 @@ impl Usage {
         let replaced = self.surplus_bytes + self.dropped_bytes;
         let freed = self.log_bytes.min(self.unneeded_log_bytes) + replaced + self.unlisted_bytes;
         let helps_puts = self.is_short && freed >= FREED_BYTES_MIN;
-        let obsolete = self.unneeded_log_bytes + replaced;
+        let obsolete = self.unneeded_log_bytes + replaced + self.unlisted_bytes;
         let give_back = obsolete >= OBSOLETE_BYTES_MIN.max(2 * (self.state_bytes + self.run_bytes))
             && self.recent_ops < obsolete / OBSOLETE_BYTES_PER_OP;
-        let frees = helps_puts || give_back;
+        let restores_fallback =
+            self.lacks_fallback && self.log_room == LogRoom::Ample && self.left_bytes > 0;
+        let is_useful = helps_puts || give_back || restores_fallback;
         let is_needed = is_long || shrinks || rotates || self.is_wanted;
         Due {
             checkpoint: self.has_new_entry
-                && (is_needed || (frees || is_filling_up) && !self.is_resting),
+                && (is_needed || (is_useful || is_filling_up) && !self.is_resting),
             purge: self.log_room >= LogRoom::Last && self.newest_bytes.is_some(),
-            entry: frees
+            entry: is_useful
                 && !self.is_resting
                 && !self.has_new_entry
                 && self.newest_bytes.is_some()
@@ -196,6 +200,7 @@ mod tests {
             ("the replay would take long", Usage { new_ops: 3_000_000, ..calm }, due),
             ("many jobs were evicted", evicted, due),
             ("but not for such a budget", Usage { memory_bytes: 600 * MIB, ..evicted }, nothing),
+            ("the newest has no fallback", Usage { lacks_fallback: true, ..calm }, due),
             ("a burst is over", drained, Due { give_back: true, ..due }),
             ("its jobs are still there", Usage { run_bytes: 200 * MIB, ..drained }, nothing),
         ]);

@@ -72,6 +72,7 @@ pub(crate) struct OwnedSpace {
     had_refused: AtomicBool,
     /// The boot time until which the last refusal is reported, seconds.
     reported_until: AtomicU64,
+    refuses_recalls: AtomicBool,
     /// What the last round of the upkeep has decided.
     due: Mutex<Due>,
 }
@@ -101,6 +102,7 @@ impl OwnedSpace {
             has_refused: AtomicBool::new(false),
             had_refused: AtomicBool::new(false),
             reported_until: AtomicU64::new(0),
+            refuses_recalls: AtomicBool::new(false),
             due: Mutex::default(),
         }
     }
@@ -179,6 +181,16 @@ impl OwnedSpace {
         self.had_refused.load(Relaxed) || self.left_bytes() == 0
     }
 
+    /// See [`StorageGauges::refuses_recalls`].
+    pub(super) fn set_refuses_recalls(&self, refuses: bool) {
+        if !self.refuses_recalls.swap(refuses, Relaxed) && refuses {
+            tracing::warn!(
+                "the disk and the job memory are full: release, bury and kick are refused until jobs are \
+                 deleted. Free disk space"
+            );
+        }
+    }
+
     pub(super) fn due(&self) -> Due {
         *self.due.lock()
     }
@@ -248,6 +260,21 @@ impl StorageGauges {
     /// True if the space for these jobs is still being allocated or freed.
     pub fn awaits_space(&self, bodies: &[u64]) -> bool {
         self.space.as_ref().is_some_and(|space| space.room(bodies) == Room::Growing)
+    }
+
+    /// True if commands that change a job without deleting it must be refused. An evicted job comes back into memory for
+    /// that, and cannot leave again while the disk is full.
+    pub fn refuses_recalls(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.refuses_recalls.load(Relaxed))
+    }
+
+    /// True if tubes and sessions are about to outgrow the owned files. The first thousands never do, because the need has
+    /// slack for them, so workers can still watch their empty tubes.
+    pub fn refuses_tubes(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| {
+            let allowed = space.unit / 2;
+            space.memory.tables() > allowed && space.need() > space.measured().potential + allowed
+        })
     }
 
     /// The space that puts may take at the other members.

@@ -35,6 +35,9 @@ const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 const COLD_RECORD_BYTES: u64 = 128;
 const COLD_JOB_MEMORY_BYTES: u64 = 320;
 
+/// Even if the job memory is overfull, workers may bring back this part of it, because a start can leave it so.
+const RECALLED_PART: u64 = 8;
+
 /// Grows and shrinks the owned files.
 pub(crate) struct Keeper {
     space: Arc<OwnedSpace>,
@@ -44,6 +47,8 @@ pub(crate) struct Keeper {
     body: Peak,
     /// The index after the last entry that the start has found. The need is not known before those are applied.
     replayed_at: u64,
+    /// The least memory that hot jobs have had since run files cannot be written, bytes.
+    least_hot: u64,
     /// The last applied entry when a snapshot got the space of the spares. They do not grow before the next one.
     lent_at: Option<Option<EntryId>>,
     /// Boot times.
@@ -91,11 +96,14 @@ impl Keeper {
             need: Peak::default(),
             body: Peak::default(),
             replayed_at: space.wal.state().next_index,
+            least_hot: u64::MAX,
             lent_at: None,
             examined_at: Duration::ZERO,
             quiet_until: Duration::ZERO,
         };
-        let request = keeper.request(state);
+        let mut request = keeper.request(state);
+        // Nothing is measured yet, which looks like a full disk.
+        request.log.is_frugal = false;
         let adjusted = keeper.files.adjust(request, space.measured(), || true);
         keeper.publish(adjusted);
         keeper
@@ -142,6 +150,11 @@ impl Keeper {
         }
         self.lent_at.take_if(|at| *at != applied);
         let is_replaying = applied.map_or(0, |it| it.index + 1) < self.replayed_at;
+        let (memory, hot) = (state.memory(), state.memory().hot.used());
+        let cannot_evict = !is_replaying && self.cold.with(|set| set.is_out_of_room());
+        self.least_hot = if cannot_evict { self.least_hot.min(hot) } else { u64::MAX };
+        let has_grown = hot.saturating_sub(self.least_hot) > memory.jobs_limit() / RECALLED_PART;
+        space.set_refuses_recalls(has_grown && memory.is_overfull());
         let peak = match self.need.add(need, now) {
             _ if is_replaying => UNLIMITED_BYTES,
             // The log and the run files have a better use for that space.

@@ -15,7 +15,7 @@ use crate::state::{
     VirtualClock,
 };
 
-/// An upper estimate for the record of a session, a tube or a key, in bytes.
+/// An estimate for the record of a session, a tube or a key, in bytes. Only a long name exceeds it.
 const RECORD_BYTES: u64 = 128;
 
 impl Queue {

@@ -1,4 +1,4 @@
-//! Moves jobs away from run files that cannot be written, or are damaged.
+//! Moves jobs away from run files that cannot be written, are damaged, or are mostly dead.
 
 use std::collections::BTreeSet;
 
@@ -16,9 +16,9 @@ impl Queue {
         }
     }
 
-    /// Evicts unreserved jobs whose bodies are in this run file, because the store moves only the bodies of cold jobs.
-    pub fn evict_users_of(&mut self, file: u128) {
-        let is_there = |body: &Body| matches!(body, Body::Cold(at) if { at.file } == file);
+    /// Evicts unreserved jobs whose bodies are in these run files, because the store moves only the bodies of cold jobs.
+    pub fn evict_users_of(&mut self, files: &BTreeSet<u128>) {
+        let is_there = |body: &Body| matches!(body, Body::Cold(at) if files.contains(&{ at.file }));
         let users =
             self.jobs.iter().filter(|(id, job)| is_there(job.body()) && job.shelf(**id).is_some());
         self.evict_jobs(users.map(|(id, _)| *id).take(EVICTED_JOBS_MAX).collect());

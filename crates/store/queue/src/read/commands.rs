@@ -139,6 +139,11 @@ impl Queue {
         }
     }
 
+    /// Whether a tube of this name exists.
+    pub fn has_tube(&self, name: &TubeName) -> bool {
+        self.tube_ids.contains_key(name)
+    }
+
     /// `stats-tube` at the time `now`, which must not be before the state's clock. A pause that has
     /// expired by `now` counts as ended. A pool counts the jobs of all its tubes.
     pub fn tube_stats(&self, name: &TubeName, now: LogicalTime) -> Option<TubeStats> {

@@ -127,15 +127,11 @@ impl Checkpoints {
     pub(super) fn remove_old(&self) -> Result<(), StorageError> {
         let indexes = self.list()?;
         let newest = indexes.first().copied();
-        indexes.iter().skip(KEPT_MAX).try_for_each(|old| self.retire(*old))?;
+        indexes.iter().skip(KEPT_MAX).try_for_each(|old| self.retire(self.path(*old)))?;
         let names = self.disk.list(&self.dir).context(Part::Checkpoint, "list", &self.dir)?;
         let is_outdated =
             |name: &String| format::incoming_index_of(name).is_some_and(|at| Some(at) <= newest);
-        for name in names.into_iter().filter(is_outdated) {
-            let path = self.dir.join(name);
-            remove_if_there(&*self.disk, &path).context(Part::Checkpoint, "remove", &path)?;
-        }
-        Ok(())
+        names.into_iter().filter(is_outdated).try_for_each(|name| self.retire(self.dir.join(name)))
     }
 
     /// Removes the checkpoints that are older than the verified one of `index`. Their files become spares if those are
@@ -144,6 +140,9 @@ impl Checkpoints {
     /// # Errors
     /// An error of the disk.
     pub fn remove_before(&self, index: u64) -> Result<(), StorageError> {
-        self.list()?.into_iter().filter(|old| *old < index).try_for_each(|old| self.retire(old))
+        self.list()?
+            .into_iter()
+            .filter(|old| *old < index)
+            .try_for_each(|old| self.retire(self.path(old)))
     }
 }

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use super::directory::Checkpoints;
 use super::format::{self, FOOTER_BYTES, HEAD_BYTES, IncomingId};
 use super::reader::{self, CheckpointReader};
+use super::spares::end_spare;
 use crate::background::{Job, Lane, PIECE_BYTES_MAX, Step};
 use crate::error::{Context, Fault, Part, StorageError};
-use beanpole_system::disk::remove_if_there;
 use beanpole_system::draft::DraftFile;
 
 /// The minimum length of a checkpoint.
@@ -30,6 +30,8 @@ pub struct Incoming {
     draft: Arc<Mutex<DraftFile>>,
     /// The length with all pieces that were appended, durable or not.
     length: u64,
+    /// If it overwrites a spare, the length that the file may keep beyond its content.
+    kept_bytes_max: Option<u64>,
 }
 
 impl Checkpoints {
@@ -43,8 +45,7 @@ impl Checkpoints {
         let path = self.dir.join(&name);
         for found in self.disk.list(&self.dir).context(Part::Checkpoint, "list", &self.dir)? {
             if found != name && format::incoming_index_of(&found).is_some() {
-                let path = self.dir.join(found);
-                remove_if_there(&*self.disk, &path).context(Part::Checkpoint, "remove", &path)?;
+                self.retire(self.dir.join(found))?;
             }
         }
         let draft = DraftFile::resume(&self.disk, path.clone());
@@ -53,7 +54,13 @@ impl Checkpoints {
         let length = if valid <= id.file_bytes { valid } else { 0 };
         // The rest is damaged or was never synced.
         draft.cut(length).context(Part::Checkpoint, "cut", &path)?;
-        Ok(Incoming { checkpoints: self.clone(), id, draft: Arc::new(Mutex::new(draft)), length })
+        Ok(Incoming {
+            checkpoints: self.clone(),
+            id,
+            draft: Arc::new(Mutex::new(draft)),
+            length,
+            kept_bytes_max: None,
+        })
     }
 
     /// True if a checkpoint is being received.
@@ -80,6 +87,23 @@ impl Incoming {
         self.length
     }
 
+    /// Begins again in a spare or in the file of the older checkpoint, which keeps up to `kept_bytes_max` of its length.
+    /// Returns false if none is long enough. Blocks.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn move_to_spare(&mut self, kept_bytes_max: u64) -> Result<bool, StorageError> {
+        let mut draft = self.draft.lock();
+        let path = draft.path().to_owned();
+        if !self.checkpoints.take_spare_as(&path, self.id.file_bytes)? {
+            return Ok(false);
+        }
+        let spare = DraftFile::overwrite(&self.checkpoints.disk, path.clone());
+        *draft = spare.context(Part::Checkpoint, "open", &path)?;
+        (self.length, self.kept_bytes_max) = (0, Some(kept_bytes_max));
+        Ok(true)
+    }
+
     /// Appends a piece on the background thread, which then calls `written`. After an error the
     /// file must be discarded.
     ///
@@ -90,7 +114,13 @@ impl Incoming {
         let file_bytes = self.id.file_bytes;
         self.length += piece.len() as u64;
         assert!(self.length <= file_bytes, "{} of {file_bytes} bytes", self.length);
-        let job = WriteIncoming { draft: Arc::clone(&self.draft), piece, written: Some(written) };
+        let kept_bytes_max = self.kept_bytes_max.filter(|_| self.length == file_bytes);
+        let job = WriteIncoming {
+            draft: Arc::clone(&self.draft),
+            piece,
+            kept_bytes_max,
+            written: Some(written),
+        };
         // A job that is refused is dropped, and its `Drop` reports that.
         let _ = self.checkpoints.background.try_submit(Lane::Bulk, Box::new(job));
     }
@@ -116,7 +146,10 @@ impl Incoming {
 
     /// Removes the unfinished file.
     pub fn discard(self) {
-        self.draft.lock().discard();
+        let mut draft = self.draft.lock();
+        if self.kept_bytes_max.is_none() || self.checkpoints.retire(draft.path().into()).is_err() {
+            draft.discard();
+        }
     }
 }
 
@@ -124,13 +157,18 @@ impl Incoming {
 struct WriteIncoming {
     draft: Arc<Mutex<DraftFile>>,
     piece: Bytes,
+    /// Set for the last piece in a spare.
+    kept_bytes_max: Option<u64>,
     written: Option<OnWritten>,
 }
 
 impl Job for WriteIncoming {
     fn step(&mut self) -> Step {
         let mut draft = self.draft.lock();
-        let result = draft.append(&self.piece).context(Part::Checkpoint, "write", draft.path());
+        let appended = draft.append(&self.piece);
+        let result = appended
+            .and_then(|()| self.kept_bytes_max.map_or(Ok(()), |most| end_spare(&mut draft, most)))
+            .context(Part::Checkpoint, "write", draft.path());
         drop(draft);
         let bytes = if result.is_ok() { self.piece.len() as u64 } else { 0 };
         if let Some(written) = self.written.take() {

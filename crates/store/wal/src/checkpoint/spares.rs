@@ -129,9 +129,21 @@ impl Checkpoints {
         Ok((SpareInUse(Arc::clone(&self.spares)), draft))
     }
 
-    /// Removes an old checkpoint, or makes its file a spare.
-    pub(super) fn retire(&self, index: u64) -> Result<(), StorageError> {
-        let (in_use, path) = (self.spares.in_use.lock(), self.path(index));
+    /// Renames a spare or the older checkpoint to `path`, if one has `bytes`.
+    pub(super) fn take_spare_as(&self, path: &Path, bytes: u64) -> Result<bool, StorageError> {
+        let in_use = self.spares.in_use.lock();
+        let spares =
+            (0..NAMES.len()).filter(|it| *in_use != Some(*it)).map(|it| self.spare_path(it));
+        let older = self.list()?.into_iter().skip(1).map(|index| self.path(index));
+        let is_long = |file: &PathBuf| self.length_of(file).is_ok_and(|length| length >= bytes);
+        let Some(file) = spares.chain(older).find(is_long) else { return Ok(false) };
+        let renamed = self.disk.rename(&file, path).and_then(|()| self.disk.sync_dir(&self.dir));
+        renamed.map(|()| true).context(Part::Checkpoint, "rename", &file)
+    }
+
+    /// Removes an old or partly received checkpoint, or makes its file a spare.
+    pub(super) fn retire(&self, path: PathBuf) -> Result<(), StorageError> {
+        let in_use = self.spares.in_use.lock();
         let needed = self.spares.needed_bytes.load(Ordering::Relaxed).min(self.length_of(&path)?);
         let lengths = self.spare_lengths()?.into_iter().zip(0..);
         let shortest = lengths.filter(|(_, spare)| *in_use != Some(*spare)).min();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::fetch::RepairLink;
@@ -41,6 +42,25 @@ struct Round<'a> {
 
 /// Runs until cancelled.
 pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
+    let (lost, to_bury) = watch::channel(Vec::new());
+    // Concurrently, because a bury can wait behind a reserve that waits for the next round.
+    tokio::join!(keep_settling(cluster, damage, &lost), keep_burying(cluster, to_bury));
+}
+
+async fn keep_burying(cluster: &Arc<Cluster>, mut lost: watch::Receiver<Vec<u64>>) {
+    while lost.changed().await.is_ok() {
+        let lost = lost.borrow_and_update().clone();
+        for ids in lost.chunks(PAGE_MAX) {
+            let selection = JobSelection { ids: ids.to_vec(), ..JobSelection::default() };
+            let step =
+                JobChangeRequest { selection, change: JobChange::Bury, after: None, limit: None };
+            let request = Request::ChangeJobs(step);
+            drop(timeout(BURY_TIMEOUT, cluster.ask_leader_patiently(&request, true)).await);
+        }
+    }
+}
+
+async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, lost: &watch::Sender<Vec<u64>>) {
     let mut retry_at = Duration::ZERO;
     loop {
         // Until then, a job may be missing only because the log is not replayed.
@@ -49,7 +69,8 @@ pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
         if is_retry {
             retry_at = since_boot() + RETRY_INTERVAL;
         }
-        Round { cluster, damage, is_retry, links: BTreeMap::new(), lost: Vec::new() }.run().await;
+        let round = Round { cluster, damage, is_retry, links: BTreeMap::new(), lost: Vec::new() };
+        lost.send_replace(round.run().await);
         match damage.unreadable.all().is_empty() {
             true => damage.unreadable.added().await,
             false => drop(timeout(ROUND_INTERVAL, damage.unreadable.added()).await),
@@ -58,7 +79,8 @@ pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
 }
 
 impl Round<'_> {
-    async fn run(mut self) {
+    /// Returns the jobs that have to be buried.
+    async fn run(mut self) -> Vec<u64> {
         let mut jobs = Vec::from_iter(self.damage.unreadable.all());
         // Clients wait for the new ones.
         jobs.sort_by_key(|(_, standing)| *standing != Standing::New);
@@ -72,13 +94,7 @@ impl Round<'_> {
         if !jobs.is_empty() {
             self.cluster.store.save_unreadable().await;
         }
-        for ids in self.lost.chunks(PAGE_MAX) {
-            let selection = JobSelection { ids: ids.to_vec(), ..JobSelection::default() };
-            let step =
-                JobChangeRequest { selection, change: JobChange::Bury, after: None, limit: None };
-            let request = Request::ChangeJobs(step);
-            drop(timeout(BURY_TIMEOUT, self.cluster.ask_leader_patiently(&request, true)).await);
-        }
+        self.lost
     }
 
     /// Returns what has become of a job; `None` if nothing remains to be done or told.

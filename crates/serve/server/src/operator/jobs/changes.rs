@@ -153,9 +153,15 @@ impl Operator {
             Take::Taken
         })
         .await;
-        // Jobs from the disk come into memory when they move.
-        if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_) | JobChange::Retry { .. }) {
+        let moves = matches!(change, JobChange::MoveTo(_) | JobChange::Retry { .. });
+        if is_copied {
             self.require_room(&bodies).await?;
+        } else if moves {
+            // Jobs from the disk come into memory when they move.
+            self.require_memory(0).await?;
+        }
+        if self.server.facts.storage.refuses_recalls() && !matches!(change, JobChange::Delete) {
+            return Err(no_capacity("the disk and the job memory are full"));
         }
         Ok(jobs)
     }
@@ -227,13 +233,17 @@ impl Operator {
         }
     }
 
+    async fn require_memory(&self, bytes: u64) -> Result<(), Refusal> {
+        let memory = &self.server.memory;
+        match until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
+            true => Ok(()),
+            false => Err(no_capacity("job memory is full")),
+        }
+    }
+
     /// Waits until there is room for jobs with bodies of these lengths, as a `put` does.
     pub(in crate::operator) async fn require_room(&self, bodies: &[u64]) -> Result<(), Refusal> {
-        let bytes: u64 = bodies.iter().map(|bytes| JOB_BYTES + bytes).sum();
-        let memory = &self.server.memory;
-        if !until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
-            return Err(no_capacity("job memory is full"));
-        }
+        self.require_memory(bodies.iter().map(|bytes| JOB_BYTES + bytes).sum()).await?;
         let storage = &self.server.facts.storage;
         until(MEMORY_TIMEOUT, || !storage.awaits_space(bodies)).await;
         match storage.admits(bodies) {

@@ -17,6 +17,7 @@ use super::transfer::{Remaining, Transfer};
 use crate::codec::{self, SnapshotMeta, Vote};
 use crate::cold::Evictor;
 use crate::loaded_snapshot::LoadedSnapshot;
+use crate::log_format::kept_bytes_max;
 use crate::state::SharedState;
 use beanpole_cold::{RunId, RunUid};
 use beanpole_system::chain::Chain;
@@ -168,9 +169,15 @@ impl Receiver {
 
     async fn begin(&self, offer: &Offer) -> Result<Incoming, Refusal> {
         let (checkpoints, id) = (self.context.checkpoints.clone(), offer.id());
+        let kept_bytes_max = kept_bytes_max(&self.context.level, u64::MAX);
         let begun = task::blocking(move || {
-            let incoming = checkpoints.incoming(id)?;
+            let mut incoming = checkpoints.incoming(id)?;
             let needed = id.file_bytes - incoming.length();
+            let is_full =
+                checkpoints.free_bytes().is_ok_and(|free| free < needed + ROOM_LEFT_BYTES);
+            if is_full && needed > 0 && incoming.move_to_spare(kept_bytes_max)? {
+                return Ok(incoming);
+            }
             if let Err(refusal) = make_room(&checkpoints, needed) {
                 incoming.discard();
                 return Err(refusal);
