@@ -103,7 +103,7 @@ fn many_damaged_bodies_in_a_row_do_not_stall_the_server() {
     let _server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
     let mut worker = Client::unix(&machine.path("socket")).unwrap();
     put_jobs(&mut worker, JOBS);
-    damaged.clone().for_each(|id| flip_job(&machine.path("data"), id));
+    damaged.clone().for_each(|id| drop(flip_job(&machine.path("data"), id)));
     // One reserve passes over all of them, and its reply has to come within `PATIENCE`.
     expect_reserves(&mut worker, 1..COLD);
     expect_reserves(&mut worker, [damaged.end]);

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use super::disk::{SmallDisk, with_small_btrfs, with_small_disk};
 use crate::support::{Client, Machine, PATIENCE, Server, ServerOptions, Target, now, wait_for_log};
 
@@ -145,7 +147,13 @@ fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
         let kept = checkpoints.filter(|it| it.file_name().to_str().unwrap().starts_with("check"));
         let newest = kept.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
         std::fs::write(newest.path(), b"damaged").unwrap();
+        // Without the spares, the next checkpoint could only overwrite the older one.
+        server.signal(Signal::STOP).unwrap();
+        for spare in ["spare-1", "spare-2"] {
+            std::fs::remove_file(disk.data().join("checkpoints").join(spare)).unwrap();
+        }
         disk.fill();
+        server.signal(Signal::CONT).unwrap();
         wait_for_log(|| server.log(), "no checkpoint could be made");
         server.kill();
         disk.drain();
@@ -190,8 +198,6 @@ fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
         let mut jobs = BTreeSet::new();
         put_until_taken(&mut client, &mut jobs, 200);
         disk.fill();
-        // This first one frees nothing, because the log still has only one segment.
-        wait_for_log(|| server.log(), "checkpoint index=");
         write_log(&server, &mut client, 500);
         expect_jobs(&mut client, &jobs);
     });

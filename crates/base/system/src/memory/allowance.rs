@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// The shortest time between two readings of the available memory.
+/// The usual time between two readings of the available memory.
 pub(super) const READING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The allowance, and what it follows from. All sizes are bytes.
@@ -84,6 +84,12 @@ impl Allowance {
 
     pub(super) fn is_stale(&self, now: Duration) -> bool {
         self.last.is_none_or(|last| now >= last.at + READING_INTERVAL)
+    }
+
+    /// Whether the evictable jobs grow too quickly for the next reading to wait, because clients may take the same memory.
+    pub(super) fn is_outrun_by(&self, evictable: u64) -> bool {
+        self.bytes < self.ceiling
+            && self.last.is_some_and(|last| evictable > last.evictable + self.floor / 2)
     }
 
     /// Whether a new reading could change anything for jobs of this size.

@@ -246,7 +246,7 @@ impl Memory {
     pub fn within(mut self, probe: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         let probe: scarcity::Probe = Arc::new(probe);
         self.scarcity.probe = self.has_cold().then(|| Arc::clone(&probe));
-        self.transit = Transit::new(Some(probe), PROCESS_BYTES);
+        self.transit = Transit::with_share(Some(probe), PROCESS_BYTES, self.connections.limit);
         self
     }
 
@@ -266,7 +266,7 @@ impl Memory {
         self.scarcity.is_stale(now) && self.scarcity.matters(self.sealed.used())
     }
 
-    /// Adapts to the available memory, unless that was done within the last second. It blocks briefly.
+    /// Adapts to the available memory, unless the last reading is recent enough. It blocks briefly.
     pub fn read_available(&self, now: Duration) {
         let Some(probe) = &self.scarcity.probe else { return };
         if self.scarcity.is_stale(now) {

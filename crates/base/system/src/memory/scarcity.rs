@@ -80,7 +80,9 @@ impl Scarcity {
     }
 
     pub(super) fn is_stale(&self, now: Duration) -> bool {
-        self.probe.is_some() && self.allowance.lock().is_stale(now)
+        let allowance = self.allowance.lock();
+        self.probe.is_some()
+            && (allowance.is_stale(now) || allowance.is_outrun_by(self.evictable()))
     }
 
     pub(super) fn follow(&self, reading: Reading) {

@@ -42,6 +42,8 @@ pub struct Transit {
     probe: Option<Probe>,
     /// What must stay available for the rest of the process, bytes.
     reserved: u64,
+    /// The memory beyond which connections are refused instead of made to wait, bytes.
+    share: u64,
     limit: AtomicU64,
     optional: AtomicU64,
     turns: Mutex<Turns>,
@@ -71,9 +73,15 @@ pub struct Claim {
 impl Transit {
     /// Follows what `probe` reports, and leaves `reserved` bytes of that. It blocks briefly.
     pub fn new(probe: Option<Probe>, reserved: u64) -> Arc<Self> {
+        Self::with_share(probe, reserved, u64::MAX)
+    }
+
+    /// Like [`Self::new`], for connections that also have a fixed `share`, bytes.
+    pub(super) fn with_share(probe: Option<Probe>, reserved: u64, share: u64) -> Arc<Self> {
         let transit = Self {
             probe,
             reserved,
+            share,
             limit: AtomicU64::new(u64::MAX),
             optional: AtomicU64::new(0),
             turns: Mutex::default(),
@@ -135,7 +143,10 @@ impl Transit {
         self.change(|turns| {
             if let Some(available) = available {
                 let free = available.saturating_add(turns.bytes).saturating_sub(self.reserved);
-                self.limit.store((free / AVAILABLE_PART).max(FLOOR_BYTES), Ordering::Relaxed);
+                // If clients have to wait at all, they do so early enough for none to be refused.
+                let is_scarce = free / AVAILABLE_PART < self.share;
+                let usable = if is_scarce { free.min(self.share) } else { free };
+                self.limit.store((usable / AVAILABLE_PART).max(FLOOR_BYTES), Ordering::Relaxed);
             }
         });
     }

@@ -283,7 +283,9 @@ impl Connection {
             }
             self.keep_small(&mut decoder, &mut buffer);
             let may_answer = server.may_answer();
+            let mut was_full = false;
             let asked = self.with_state(|state| {
+                was_full = may_have_more && state.pipeline.is_full(server.clients.is_short());
                 if input != Input::Open && !may_have_more && !server.is_stopping() {
                     // End the session before sending the replies, so that a client that reads them and reconnects finds
                     // its reserved jobs ready again.
@@ -311,9 +313,12 @@ impl Connection {
                 let end = if server.is_stopping() { End::Stopped } else { End::Left };
                 return Served::Ended(end);
             }
-            if server.slices.give_way().await
-                || may_have_more && !self.with_state(|state| self.is_full(state))
-            {
+            // Nothing else would retry a parked command that a full pipeline has held back.
+            let has_room = |state: &mut ConnectionState| {
+                !state.pipeline.is_full(server.clients.is_short())
+                    && (state.parked.is_none() || was_full)
+            };
+            if server.slices.give_way().await || may_have_more && self.with_state(has_room) {
                 continue;
             }
             match self.wait(&mut buffer, input, may_answer).await {

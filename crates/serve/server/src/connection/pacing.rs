@@ -54,12 +54,14 @@ impl Connection {
     /// How much input may be buffered now, bytes. While memory is short, the body of a put is read only in its turn.
     pub(super) fn input_bytes_max(&self, state: &mut ConnectionState) -> usize {
         let clients = &self.server.clients;
-        let needs_turn = state.charge.missing > 0 && clients.is_short() && !clients.is_full();
+        let needs_turn = state.charge.missing > 0 && !clients.can_spare() && !clients.is_full();
         if !needs_turn || self.is_full(state) {
             return self.read_bytes_max();
         }
         let charge = &mut state.charge;
-        match charge.claim.take_turn(charge.missing as u64, || Arc::clone(&self.wake).into()) {
+        // Its buffer grows by doubling.
+        let bytes = 2 * charge.missing as u64;
+        match charge.claim.take_turn(bytes, || Arc::clone(&self.wake).into()) {
             true => (charge.missing + SHORT_READ_BYTES_MAX).min(READ_BYTES_MAX),
             false => 0,
         }
@@ -67,7 +69,7 @@ impl Connection {
 
     /// The most to read at once, bytes.
     pub(super) fn read_bytes_max(&self) -> usize {
-        if self.server.clients.is_short() { SHORT_READ_BYTES_MAX } else { READ_BYTES_MAX }
+        if self.server.clients.can_spare() { READ_BYTES_MAX } else { SHORT_READ_BYTES_MAX }
     }
 
     /// Takes on a job of `bytes` for the client, or closes the connection, which withdraws the reservation.

@@ -180,6 +180,11 @@ impl Clients {
         !self.memory.fits_connections(self.memory.connections.used(), 1)
     }
 
+    /// Whether connections may read ahead without a turn. That ends at half of what is available for them.
+    pub(crate) fn can_spare(&self) -> bool {
+        !self.is_short() && self.memory.transit.fits(2 * self.memory.connections.used())
+    }
+
     /// Whether connections have used up their share. What cannot wait is refused.
     pub(crate) fn is_full(&self) -> bool {
         self.memory.connections.is_over()

@@ -189,8 +189,10 @@ mod tests {
         let (calm, nothing) = (calm(), Due::default());
         let (long, due) =
             (Usage { new_log_bytes: 256 * MIB, ..calm }, Due { checkpoint: true, ..nothing });
-        let (evicted, drained) =
-            (Usage { unlisted_bytes: 500 * MIB, ..calm }, Usage { recent_ops: 0, ..calm });
+        let (evicted, drained) = (
+            Usage { unlisted_bytes: 500 * MIB, run_bytes: 500 * MIB, ..calm },
+            Usage { recent_ops: 0, ..calm },
+        );
         expect(&[
             ("the log is short enough", calm, nothing),
             ("it is long", long, due),

@@ -57,6 +57,8 @@ async fn deletes_that_read_run_files_bring_the_next_checkpoint_closer() {
     let disk = super::sides::disk_with(&SimDisk::new(), 500, Some(16 << 10)).await;
     let limits = CheckpointLimits { replay_ops_max: 100, ..NO_CHECKPOINTS };
     let mut member = Member::open(options(&disk, Some(16 << 10), limits));
+    // The log of this test does not reach an older checkpoint, which would make one due too.
+    member.upkeep.files.as_mut().unwrap().checkpointer.kept.clear();
     let is_due = |member: &Member| {
         let files = member.upkeep.files.as_ref().unwrap();
         files.checkpointer.due(&member.store.state, &files.space).checkpoint

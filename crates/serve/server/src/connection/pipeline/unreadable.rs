@@ -1,7 +1,7 @@
 //! A reserve that has got a job whose body this member cannot read. The job is given back, and the worker gets another.
 
 use beanpole_protocol::{CommandName, Reply};
-use beanpole_queue::{Action, JobId, Op};
+use beanpole_queue::{Action, JobId, Op, Wait};
 
 use super::pending::{Pending, Stage};
 use super::{Flow, Pipeline};
@@ -27,6 +27,12 @@ impl Pipeline {
         let is_by_id = op.name == CommandName::ReserveJob;
         let is_repeated = !is_by_id && is_last && may_repeat && op.action.is_some();
         if is_repeated {
+            // The job returns every few seconds, so a timeout that began again each time would never end.
+            if let (Stage::Waiting, Some(Action::Reserve { wait: wait @ Wait::Seconds(_), .. })) =
+                (op.stage, &mut op.action)
+            {
+                *wait = Wait::Seconds(0);
+            }
             self.counts.set_stage(op, Stage::Deferred);
             self.flow = Flow::Draining;
         } else {
