@@ -126,7 +126,8 @@ pub(super) fn say(text: &str) {
 
 /// Like [`say`], but returns only when the text is written, so that it keeps its place among the lines on stdout.
 pub(super) fn say_now(text: &str) {
-    drop(writeln!(io::stderr(), "{}", with_connection(text)));
+    // One write, because a line of the server's log could otherwise come before the line's end.
+    drop(io::stderr().write_all(format!("{}\n", with_connection(text)).as_bytes()));
 }
 
 /// Lets only the user read new files, because they contain the bodies of jobs.

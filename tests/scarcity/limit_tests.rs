@@ -59,10 +59,12 @@ fn a_limit_of_the_file_size_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, mut client) =
         start(&mut Command::new("prlimit"), "--fsize=10000000", program.as_ref(), dir.path());
-    assert!((0..1000).any(|_| client.put("0 0 60", &BODY).is_err()), "no file grew that large");
-    let status = server.wait_for_end(PATIENCE).expect("it ends");
+    let is_refused = |_| client.put("0 0 60", &BODY).unwrap() == "OUT_OF_MEMORY";
+    assert!((0..1000).any(is_refused), "no file grew that large");
     let log = fs::read_to_string(dir.path().join("log")).expect("it is text");
-    assert!(log.contains("File too large"), "{status}\n{log}");
+    assert!(log.contains("File too large"), "{log}");
+    client.expect("delete 1", "DELETED");
+    assert_eq!(server.ended(), None);
 }
 
 #[test]

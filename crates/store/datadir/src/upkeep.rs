@@ -69,13 +69,14 @@ impl Upkeep {
         match files {
             None => cut_memory(&state, &host).await,
             Some(Files { space, keeper, checkpointer, compaction, scrubber }) => {
+                let owner = scrubber.clone();
                 // Concurrently, because clients may wait for run files while a checkpoint is made.
                 tokio::join!(
                     compaction.run(&state, &host),
                     byte_count::keep_counted(&state, checkpointer.cold.clone()),
                     keep_log_short(&state, &space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
-                    keeper.run(&state, &scrubber),
+                    keeper.run(&state, move || owner.confirm_ownership()),
                     follow_available_memory(state.memory()),
                 );
             }

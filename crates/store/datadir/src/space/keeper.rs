@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::gauges::{Measured, OwnedSpace};
 use super::lengths::{Demand, capacity};
 use crate::cold::ColdRuns;
-use crate::scrub::Scrubber;
 use crate::state::SharedState;
 use beanpole_cold::DiskRoom;
 use beanpole_system::chain::Chain;
@@ -109,8 +108,12 @@ impl Keeper {
         keeper
     }
 
-    /// Runs for as long as it is polled.
-    pub(crate) async fn run(mut self, state: &SharedState, scrubber: &Scrubber) {
+    /// Runs for as long as it is polled. Files stay as they are unless the directory `is_ours`, which may block.
+    pub(crate) async fn run(
+        mut self,
+        state: &SharedState,
+        is_ours: impl FnOnce() -> bool + Clone + Send + 'static,
+    ) {
         loop {
             let is_asked = tokio::select! {
                 biased;
@@ -123,9 +126,8 @@ impl Keeper {
                 || last.free.saturating_sub(request.free_min) < PLENTY_BYTES
                 || since_boot() >= self.examined_at + READING_AGE_MAX
             {
-                let (files, scrubber) = (self.files.clone(), scrubber.clone());
-                // Files in another server's directory must stay as they are.
-                let adjust = move || files.adjust(request, last, || scrubber.confirm_ownership());
+                let (files, is_ours) = (self.files.clone(), is_ours.clone());
+                let adjust = move || files.adjust(request, last, is_ours);
                 self.publish(offload::blocking(adjust).await);
             }
         }

@@ -127,6 +127,8 @@ fn a_log_owns_files_for_long_entries_until_it_gives_them_back() {
     bench.append(1, 2..3, 100);
     bench.wal.purge(id(1, 1));
     bench.append(1, 3..4, 100);
+    // Segments are recycled after the group with the purge is acknowledged, and before the next one is.
+    bench.append(1, 4..5, 10);
     bench.wal.files().own(LogNeeds { is_frugal: true, ..LogNeeds::default() }).unwrap();
     let state = bench.wal.state();
     assert!(state.segment_bytes + state.spare_bytes <= 4 * 1024, "{state:?}");
