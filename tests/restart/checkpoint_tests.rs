@@ -57,7 +57,8 @@ fn stat(client: &mut Client, name: &str) -> u64 {
 fn wait_for_two_checkpoints(dir: &Path) {
     let deadline = now() + PATIENCE;
     loop {
-        let names: Vec<_> = fs::read_dir(dir).expect("it is there").flatten().collect();
+        let mut names: Vec<_> = fs::read_dir(dir).expect("it is there").flatten().collect();
+        names.retain(|it| !it.file_name().to_string_lossy().starts_with("spare-"));
         if names.len() == 2 {
             return;
         }

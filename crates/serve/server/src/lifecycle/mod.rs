@@ -34,7 +34,7 @@ use beanpole_raft::{
     ClusterOptions, Durability, LeaseState, Node, OpenError, OpenOptions, Opened, StartError,
     first_member,
 };
-use beanpole_system::disk::replace_file;
+use beanpole_system::disk::{is_full, replace_file};
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
 use beanpole_wal::{Owner, identity};
@@ -119,9 +119,8 @@ impl Lifecycle {
         );
         self.serve_guests(&operator, remote, probes);
         self.control.answer_with(Some(Arc::clone(&operator) as _));
-        if let Some(admin) = admin {
-            task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));
-        }
+        let (dir, handler) = (self.real_data_dir(), Arc::clone(&operator));
+        task::spawn_in(&mut self.tasks, serve_admin(admin, dir, handler));
         self.control.stage.send_replace(Stage::Running);
         tokio::select! {
             ready = until_ready(&mut node) => ready?,
@@ -318,12 +317,13 @@ impl Lifecycle {
         self.machine.disk.machine_path(self.settings.data_dir.as_ref()?)
     }
 
-    /// Opens the admin socket, unless the disk is simulated. A failure is fatal only for a cluster member.
+    /// Opens the admin socket, unless the disk is simulated. A failure is fatal only for a cluster member, and not if its
+    /// disk is full: XFS then creates no file at all, and workers may need this member.
     fn admin_socket(&self) -> Result<Option<AdminSocket>, ServerError> {
         let Some(dir) = self.real_data_dir() else { return Ok(None) };
         match AdminSocket::bind(&dir) {
             Ok(socket) => Ok(Some(socket)),
-            Err(source) if self.settings.cluster.is_some() => {
+            Err(source) if self.settings.cluster.is_some() && !is_full(&source) => {
                 Err(ServerError::cannot(OPEN_SOCKET)(source))
             }
             Err(error) => {
@@ -383,6 +383,26 @@ async fn answer_the_rest(listeners: &Listeners, node: &Node) {
         }
         () = tokio::time::sleep(STOP_MAX) => {
             tracing::warn!("some clients did not read their replies in time");
+        }
+    }
+}
+
+/// Answers on the admin socket. If a full disk has kept it from being opened in `dir`, that is tried again.
+async fn serve_admin(
+    mut admin: Option<AdminSocket>,
+    dir: Option<PathBuf>,
+    operator: Arc<Operator>,
+) {
+    const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+    loop {
+        if let Some(admin) = admin {
+            return admin.run(operator as _).await;
+        }
+        let Some(dir) = &dir else { return };
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        match AdminSocket::bind(dir) {
+            Err(error) if !is_full(&error) => return,
+            bound => admin = bound.ok(),
         }
     }
 }
