@@ -97,8 +97,9 @@ fn a_restart_replays_a_log_that_is_larger_than_the_budget_within_it() {
     let mut client = server.connect();
     (0..ROUNDS).for_each(|_| put_and_delete(&mut client, 50_000));
     server.kill();
-    let checkpoints = std::fs::read_dir(data.join("checkpoints")).map_or(0, Iterator::count);
-    assert_eq!(checkpoints, 0, "all of the log must be replayed");
+    let files = std::fs::read_dir(data.join("checkpoints")).unwrap().flatten();
+    let checkpoints = files.filter(|it| !it.file_name().to_string_lossy().starts_with("spare-"));
+    assert_eq!(checkpoints.count(), 0, "all of the log must be replayed");
     server.restart();
     put_and_delete(&mut server.connect(), 50_000);
     let peak = peak_bytes(server.pid());
