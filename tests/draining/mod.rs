@@ -5,5 +5,6 @@ mod ledger;
 mod outdated_tests;
 mod servers;
 mod size_tests;
+mod socket_tests;
 mod table_tests;
 mod worker;

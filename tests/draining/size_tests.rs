@@ -31,10 +31,8 @@ fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
     let peak = before - free_mib(&worker);
     worker.drain().unwrap();
     let (finished, kept) = (now(), || before.saturating_sub(free_mib(&worker)));
-    while kept() > (BURST_BYTES as u64 / 4) >> 20 {
-        assert!(now() < finished + Duration::from_secs(60), "{} of {peak} MiB are kept", kept());
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    let is_back = || kept() <= (BURST_BYTES as u64 / 4) >> 20;
+    wait_until(&format!("most of {peak} MiB are back"), Duration::from_secs(60), is_back);
     println!("| After a burst | {peak} MiB | {} MiB after {:.0?} |", kept(), now() - finished);
 }
 

@@ -8,7 +8,8 @@ use std::process::Command;
 use super::{PATIENCE, Process, run};
 
 /// The socket, the lock and the cache of zfs-fuse have fixed paths, so each daemon gets its own in a mount namespace. Their
-/// mounts are made private first, or the host would see the change.
+/// mounts are made private first, or the host would see the change. Each pool has its own name, because `zpool` finds the others
+/// among the mounts.
 const ZFS_DAEMON: &str = r#"set -e
 for dir in /run /var/lib/zfs; do
     mount --make-private "$(findmnt -n -f -o TARGET -T $dir)"
@@ -17,7 +18,7 @@ done
 mkdir /run/lock
 command -v zfs-fuse
 for attempt in $(seq 50); do
-    zpool create -o cachefile=none -O compression=on -m "$1" test "$0" && break
+    zpool create -o cachefile=none -O compression=on -m "$1" pool$$ "$0" && break
     sleep 0.2
 done &
 exec zfs-fuse --no-daemon --no-kstat-mount"#;

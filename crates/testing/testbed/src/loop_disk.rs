@@ -254,6 +254,10 @@ fn take_up(file: &mut File) -> io::Result<()> {
 impl Drop for LoopDisk {
     fn drop(&mut self) {
         drop(self.occupant.lock().unwrap_or_else(PoisonError::into_inner).take());
+        if let Some(status) = self.daemon.as_mut().and_then(|it| it.wait_for_end(Duration::ZERO)) {
+            let log = fs::read_to_string(self.image().with_extension("log")).unwrap_or_default();
+            eprintln!("zfs-fuse has ended with {status}: {log}");
+        }
         // A lazy unmount completes when the last process has closed its files. An error here cannot be handled.
         // ZFS is mounted on top of a bind mount.
         for _ in 0..=usize::from(self.daemon.take().is_some()) {

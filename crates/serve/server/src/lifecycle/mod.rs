@@ -20,7 +20,7 @@ pub(super) use self::control::{Control, Stage};
 use self::repairing::Repairing;
 use crate::context::{MemberFacts, Recorder, ServerContext, Slots, watch_overdue};
 use crate::error::{OPEN_SOCKET, ServerError};
-use crate::listener::{Listeners, Port, Ports};
+use crate::listener::{Listeners, Port, Ports, once_there_is_space};
 use crate::metrics::{keep_copied, keep_posted, keep_sampled};
 use crate::operator::{Operator, Probes, Remote};
 use crate::options::Machine;
@@ -388,21 +388,12 @@ async fn answer_the_rest(listeners: &Listeners, node: &Node) {
 }
 
 /// Answers on the admin socket. If a full disk has kept it from being opened in `dir`, that is tried again.
-async fn serve_admin(
-    mut admin: Option<AdminSocket>,
-    dir: Option<PathBuf>,
-    operator: Arc<Operator>,
-) {
-    const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-    loop {
-        if let Some(admin) = admin {
-            return admin.run(operator as _).await;
-        }
-        let Some(dir) = &dir else { return };
-        tokio::time::sleep(RETRY_INTERVAL).await;
-        match AdminSocket::bind(dir) {
-            Err(error) if !is_full(&error) => return,
-            bound => admin = bound.ok(),
-        }
+async fn serve_admin(admin: Option<AdminSocket>, dir: Option<PathBuf>, operator: Arc<Operator>) {
+    let admin = match (admin, dir) {
+        (None, Some(dir)) => once_there_is_space(move || AdminSocket::bind(&dir)).await.ok(),
+        (admin, _) => admin,
+    };
+    if let Some(admin) = admin {
+        admin.run(operator as _).await;
     }
 }

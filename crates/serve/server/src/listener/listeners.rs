@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::Either;
 use tokio::task::JoinHandle;
 
 use super::socket::{self, BindError, Bound};
@@ -52,8 +53,11 @@ impl Port {
 
     fn open(&mut self, server: &Arc<ServerContext>) -> Result<(), BindError> {
         if self.accepting.is_none() {
-            let listener = self.bound.listen()?;
-            let accepting = socket::run(listener, Arc::clone(server), self.tls.clone());
+            let shared = Arc::clone(server);
+            let accepting = match self.bound.postponed() {
+                Some(path) => Either::Left(socket::run_later(path, shared)),
+                None => Either::Right(socket::run(self.bound.listen()?, shared, self.tls.clone())),
+            };
             self.accepting = Some(task::spawn(server.slices.confine(accepting)));
         }
         Ok(())

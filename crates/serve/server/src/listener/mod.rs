@@ -12,3 +12,4 @@ pub(crate) use listeners::{Listeners, Port};
 pub(crate) use ports::Ports;
 pub(crate) use second_start::PortsError;
 pub use socket::BindError;
+pub(crate) use socket::once_there_is_space;

@@ -16,10 +16,10 @@ use tokio::net::{TcpListener, UnixListener};
 use crate::connection::serving::serve;
 use crate::context::ServerContext;
 use crate::options::{Address, TlsConfig};
+use beanpole_system::disk::is_full;
 use beanpole_system::listener::Listener;
-use beanpole_system::net;
 use beanpole_system::simulated::{Port, world};
-use beanpole_system::task;
+use beanpole_system::{net, offload, task};
 
 /// The most connections that wait to be accepted (as in beanstalkd).
 const BACKLOG: i32 = 1024;
@@ -30,6 +30,9 @@ const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 
 /// The pause after a failed `accept`. The usual cause is a lack of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause before another attempt to create a Unix socket on a full disk.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
 
 /// An address cannot be bound.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +73,8 @@ pub(super) struct Bound {
 #[derive(Debug)]
 enum Holder {
     Kernel(Socket),
+    /// A Unix socket that a full disk has refused. A member is still needed by the others and by its agents.
+    Postponed(PathBuf),
     Simulation(Arc<dyn Port>),
 }
 
@@ -126,6 +131,11 @@ impl Bound {
         self.address.as_socket().map(|address| address.port())
     }
 
+    /// The path of a socket for [`run_later`].
+    pub(super) fn postponed(&self) -> Option<PathBuf> {
+        if let Holder::Postponed(path) = &self.socket { Some(path.clone()) } else { None }
+    }
+
     /// Starts listening, for the first time or after [`Self::stop`].
     pub(super) fn listen(&self) -> Result<Listener, BindError> {
         self.try_listen().map_err(|source| BindError::Bind { address: self.name.clone(), source })
@@ -134,6 +144,7 @@ impl Bound {
     fn try_listen(&self) -> io::Result<Listener> {
         let socket = match &self.socket {
             Holder::Kernel(socket) => socket,
+            Holder::Postponed(_) => return Err(io::ErrorKind::StorageFull.into()),
             Holder::Simulation(port) => {
                 port.set_listening(true);
                 return Ok(Listener::Simulated(Arc::clone(port)));
@@ -158,6 +169,7 @@ impl Bound {
     pub(super) fn stop(&self) -> io::Result<()> {
         let socket = match &self.socket {
             Holder::Kernel(socket) => socket,
+            Holder::Postponed(_) => return Ok(()),
             Holder::Simulation(port) => {
                 port.set_listening(false);
                 return Ok(());
@@ -197,6 +209,28 @@ pub(super) async fn run(listener: Listener, server: Arc<ServerContext>, tls: Opt
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
+        }
+    }
+}
+
+/// Like [`run`], once the disk has space for the socket at `path`.
+pub(super) async fn run_later(path: PathBuf, server: Arc<ServerContext>) {
+    let bound = once_there_is_space(move || create_unix(&path)).await;
+    match bound.and_then(|bound| bound.try_listen()) {
+        Ok(listener) => run(listener, server, None).await,
+        Err(error) => tracing::error!(%error, "cannot create the Unix socket for clients"),
+    }
+}
+
+/// Repeats `create` for as long as the disk is full. XFS then creates no file at all, not even a socket.
+pub(crate) async fn once_there_is_space<T: Send + 'static>(
+    create: impl FnOnce() -> io::Result<T> + Clone + Send + 'static,
+) -> io::Result<T> {
+    loop {
+        tokio::time::sleep(FULL_DISK_PAUSE).await;
+        match offload::blocking(create.clone()).await {
+            Err(error) if is_full(&error) => {}
+            created => return created,
         }
     }
 }
@@ -284,9 +318,20 @@ fn bind_unix(path: &Path) -> Result<Bound, BindError> {
         }
         rustix::fs::unlink(path).map_err(|error| failed(error.into()))?;
     }
-    let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None).map_err(&failed)?;
-    socket.bind(&SockAddr::unix(path).map_err(&failed)?).map_err(&failed)?;
-    Bound::over(socket, false).map_err(&failed)
+    match create_unix(path) {
+        Err(error) if is_full(&error) => {
+            tracing::warn!(%name, "the disk is full: this socket is created when there is space");
+            let (socket, address) = (Holder::Postponed(path.to_owned()), SockAddr::unix(path));
+            Ok(Bound { socket, is_inherited: false, address: address.map_err(failed)?, name })
+        }
+        created => created.map_err(failed),
+    }
+}
+
+fn create_unix(path: &Path) -> io::Result<Bound> {
+    let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None)?;
+    socket.bind(&SockAddr::unix(path)?)?;
+    Bound::over(socket, false)
 }
 
 /// Whether a process listens on a Unix socket.

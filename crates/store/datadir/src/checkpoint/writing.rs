@@ -64,6 +64,9 @@ const COPIES_MAX: usize = 262_144;
 /// The most jobs that are recalled between two entries from run files that cannot be written.
 const RECALLED_JOBS_MAX: usize = 4096;
 
+/// The least time between two warnings about the space for run files. A full disk causes many checkpoints.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// A checkpoint that a member still rejects or borrows after this time is replaced.
 const DEMAND_MAX: Duration = Duration::from_mins(2);
 
@@ -153,6 +156,8 @@ pub(crate) struct Pacing {
     was_full: bool,
     /// The segment in which the log was when it last got space of the spares.
     lent_in: Option<u64>,
+    /// Until when the lack of space for run files is not logged again.
+    quiet_until: Duration,
 }
 
 impl Pacing {
@@ -350,6 +355,12 @@ impl Checkpointer {
         host: &H,
     ) -> Result<(), NoCheckpoint> {
         if self.cold.with(|set| set.is_out_of_room()) {
+            if since_boot() >= self.pacing.quiet_until {
+                self.pacing.quiet_until = since_boot() + WARNING_INTERVAL;
+                tracing::warn!(
+                    "not enough disk space for run files: their jobs are written to the checkpoint instead"
+                );
+            }
             self.recall(state).await;
         }
         let began = self.clock.boot_nanos();
@@ -387,9 +398,6 @@ impl Checkpointer {
     /// space. So the checkpoint has them, and they need space only once, and only if they are not
     /// deleted by then.
     async fn recall(&self, state: &SharedState) {
-        tracing::warn!(
-            "not enough disk space for run files: their jobs are written to the checkpoint instead"
-        );
         loop {
             {
                 let queue = &mut state.lock().queue;
