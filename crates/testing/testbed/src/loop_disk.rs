@@ -149,9 +149,10 @@ impl LoopDisk {
     pub fn keep_filling(&self, bytes_per_second: u32) {
         let piece = &NOISE[..(bytes_per_second / GROWS_PER_SECOND) as usize];
         self.occupy(Duration::from_secs(1) / GROWS_PER_SECOND, move |file| {
-            // Some file systems refuse a write as a whole.
-            file.write_all(piece)
-                .or_else(|_| piece.chunks(4096).try_for_each(|it| file.write_all(it)))
+            // Some file systems refuse a write as a whole, and zfs-fuse aborts if only a part of one fits. So no write
+            // crosses the end of a page.
+            let (start, rest) = piece.split_at(4096 - file.metadata()?.len() as usize % 4096);
+            [start].into_iter().chain(rest.chunks(4096)).try_for_each(|it| file.write_all(it))
         });
     }
 
