@@ -79,9 +79,10 @@ const SEGMENTS: Work =
     Work { name: "segments", flags: &["-s", "1M"], releases: (0, 0), ..RELEASES };
 
 /// ZFS needs free space even to overwrite a file, so an endless filler can block the queue. A full `zfs-fuse` also takes seconds
-/// for a write, so there are few batches.
+/// for a write, so there are few batches, but none so large that it takes many writes.
 fn on_zfs(work: Work) -> [Work; 2] {
-    let few = Work { batch: work.jobs / 20, releases: (5, 200), kills: 2, filled_from: 96, ..work };
+    let batch = (work.jobs / 20).min(2_000_000 / work.body_bytes);
+    let few = Work { batch, releases: (5, 200), kills: 2, filled_from: 96, ..work };
     [Work { filler: Filler::Stops, ..few }, Work { filler: Filler::Removed, ..few }]
 }
 

@@ -63,8 +63,9 @@ impl Worker {
             it.send(&commands.concat())?;
             let mut accepted = 0;
             for number in numbers {
-                let is_accepted =
-                    it.expect(&["INSERTED ", "OUT_OF_MEMORY"])?.starts_with(b"INSERTED");
+                // After three quick kills, a server drains until it has memory to spare.
+                let reply = it.expect(&["INSERTED ", "OUT_OF_MEMORY", "DRAINING"])?;
+                let is_accepted = reply.starts_with(b"INSERTED");
                 it.ledger.set(number, if is_accepted { Fate::Stored } else { Fate::Gone });
                 accepted += usize::from(is_accepted);
             }
