@@ -10,6 +10,8 @@
 )]
 
 mod access;
+#[cfg(feature = "all-tests")]
+mod actions;
 mod agent;
 mod cluster;
 mod conformance;

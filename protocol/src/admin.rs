@@ -2,6 +2,7 @@
 //! Unix socket [`SOCKET_NAME`] in the member's data directory.
 
 mod access;
+mod changes;
 mod clients;
 mod failed;
 mod files;
@@ -32,6 +33,9 @@ pub use self::access::{
     AccessReply, AccessRequest, Invitation, MemberAddresses, PermissionsReport, Revocation,
     SecretText, TokenStatus,
 };
+pub use self::changes::{
+    CHANGE_START, JobChange, JobChangeRequest, JobsChanged, MovedJobs, PauseRequest, PutRequest,
+};
 pub use self::clients::{ClientKey, ClientStatus, ClientsPage};
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
@@ -50,8 +54,8 @@ pub use self::rotation::{
 pub use self::series::{Mark, Point, Series, Span};
 pub use self::setup::{Setup, SetupNotes, SetupReply, SetupRequest, Standing};
 pub use self::staging::{
-    STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
-    StagingRefusal, StagingReply, StagingRequest, TransferStatus,
+    RAISED_ID_MAX, STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange,
+    StagingJob, StagingRefusal, StagingReply, StagingRequest, TransferStatus,
 };
 pub use self::status::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, HoldsBack, LimitStatus,
@@ -60,11 +64,11 @@ pub use self::status::{
     StartStatus,
 };
 pub use self::tubes::{
-    BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
-    JobChangeRequest, JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus,
-    JobsChanged, JobsPage, JobsRequest, PAGE_MAX, PatternRules, PauseRequest, PoolView, PutRequest,
-    RecentTimes, RulesChange, ScheduleStatus, TubeActivity, TubeHold, TubeSort, TubeStatus,
-    TubesPage, TubesRequest, WorkerStatus, WorkersPage,
+    BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails,
+    JobRequest, JobSelection, JobSort, JobState, JobStatus, JobsPage, JobsRequest, PAGE_MAX,
+    PAUSED_NAMES_MAX, PatternRules, PoolView, RecentTimes, RulesChange, ScheduleStatus,
+    TubeActivity, TubeHold, TubeSort, TubeStatus, TubesPage, TubesRequest, WorkerStatus,
+    WorkersPage,
 };
 
 /// The name of the socket in the data directory.

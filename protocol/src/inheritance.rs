@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::admin::TRASH_PREFIX;
 use crate::tube_pattern::TubePattern;
 use crate::tube_rules::{RuleKey, TubeRule, TubeRules};
 
@@ -21,6 +22,11 @@ pub struct EffectiveRule<'a> {
     pub pattern: &'a TubePattern,
     /// Whether only another rule implies it.
     pub is_implied: bool,
+}
+
+/// Whether patterns give a tube rules at all. A job in the trash must come back as it was deleted.
+pub fn has_rules(tube: &str, inherits: bool) -> bool {
+    !inherits || !tube.starts_with(TRASH_PREFIX)
 }
 
 /// The rules of a tube. `matching` has the patterns that match it, and `all` has every pattern, both with the highest

@@ -34,7 +34,7 @@ pub use command_decoder::CommandDecoder;
 pub use commands::{Command, CommandName, RESERVE_TIMEOUT_MAX, Rules};
 pub use credentials::{AUTHORIZED, Credentials, DENIED, GREETING, InvalidCredentials};
 pub use duration::{DurationError, format_seconds, parse_millis, parse_seconds};
-pub use inheritance::{EffectiveRule, effective_rules, exemptions, rules_in_force};
+pub use inheritance::{EffectiveRule, effective_rules, exemptions, has_rules, rules_in_force};
 pub use line::LINE_BYTES_MAX;
 pub use put_key::{InvalidPutKey, PUT_KEY_LENGTH_MAX, PutKey};
 pub use rate::Rate;

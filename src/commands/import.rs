@@ -9,12 +9,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::connection::{
-    ClientCertificate, HEADING, LocalArguments, RemoteArguments, read_server, tls_address,
-};
-use super::exit::{EXIT_DATA_DIR, Step, data_dir_status, end, failed, keep_files_private, usage};
+use super::connection::{ClientCertificate, HEADING, LocalArguments, RemoteArguments, read_server};
+use super::exit::{EXIT_DATA_DIR, Step, data_dir_status, end, failed, keep_files_private};
 use super::values::NEEDLESS_YES_HELP;
-use beanpole_config::{JOB_SIZE_MAX_LIMIT, path_parser, read_dialled};
+use beanpole_config::{JOB_SIZE_MAX_LIMIT, path_parser};
 use beanpole_migration::import::Order;
 use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
@@ -55,12 +53,9 @@ pub(super) struct Arguments {
     #[command(flatten, next_display_order = 11)]
     certificate: ClientCertificate,
 
-    /// Put the jobs into a running beanpole, with new ids. Without an address, they arrive exactly once in the
-    /// cluster of the connection options. At a client address, they arrive at least once, and the file
-    /// `beanpole-import` in the working directory records the progress
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_client_address,
-          display_order = 2)]
-    to: Option<Option<String>>,
+    /// Put the jobs into the running cluster of the connection options, exactly once and with new ids
+    #[arg(long, conflicts_with = "data_dir", display_order = 2)]
+    to: bool,
 
     #[arg(long, short, help = NEEDLESS_YES_HELP)]
     yes: bool,
@@ -98,11 +93,7 @@ impl Arguments {
         let Self { config, server, profile, token_file, tls_ca, certificate, .. } = self;
         let local = LocalArguments { config, data_dir: None };
         let remote = RemoteArguments { server, profile, token_file, tls_ca, certificate };
-        let (to, member) = match self.to.filter(|_| !self.dry_run) {
-            Some(Some(typed)) => (Some(remote.only_client_port(&typed).map_err(usage)?), None),
-            Some(None) => Some(remote.cluster_ports(&local)?).unzip(),
-            None => (None, None),
-        };
+        let to = (self.to && !self.dry_run).then(|| remote.cluster_ports(&local)).transpose()?;
         let dir = self.data_dir.as_deref().filter(|_| !self.dry_run);
         let host = dir
             .map(HostLock::of_new_directory)
@@ -115,7 +106,6 @@ impl Arguments {
             is_dry_run: self.dry_run,
             skips_damaged: self.skip_damaged,
             is_json: self.json,
-            member: member.as_ref(),
             allows_duplicates: self.allow_duplicates,
             job_size_max: JOB_SIZE_MAX_LIMIT,
         };
@@ -125,9 +115,4 @@ impl Arguments {
         })?;
         host.iter().try_for_each(HostLock::give_queue_to_owner).map_err(failed)
     }
-}
-
-/// Reads HOST:PORT or tls:HOST:PORT.
-fn read_client_address(typed: &str) -> Result<String, &'static str> {
-    read_dialled(tls_address(typed).unwrap_or(typed)).map(|_| typed.trim().to_owned())
 }

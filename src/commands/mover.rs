@@ -28,8 +28,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
     next_display_order = 2,
     after_help = "Either server may be beanstalkd 1.12 or newer. If --from or --to is left out, that side is \
          the cluster of the connection options. Only it and tls: addresses get the token. Without --to, the command \
-         can be interrupted and repeated at any time. Reserved jobs are skipped: run the command again when the \
-         workers have finished, or pass --follow."
+         can be interrupted and repeated at any time. Reserved jobs are skipped, and the exit status is 1 then: run the \
+         command again when the workers have finished, or pass --follow."
 )]
 pub(super) struct Arguments {
     /// Move this tube only; may be repeated

@@ -16,7 +16,7 @@ fn a_change_of_jobs_is_counted_by_state() {
     for line in ["put mail x", "bury mail -y", "put mail x --delay 30d", "put mail x --delay 30d"] {
         host.output(&format!("tube {line}"));
     }
-    for verb in ["kick", "clear", "move --to other", "copy --to other"] {
+    for verb in ["kick --state delayed,buried", "clear", "move --to other", "copy --to other"] {
         for flag in ["", "--dry-run", "--contains x"] {
             expect_words(
                 &host,
@@ -26,19 +26,23 @@ fn a_change_of_jobs_is_counted_by_state() {
         }
     }
     expect_words(&host, "tube bury mail", "(2 delayed; --state");
-    assert_eq!(
-        host.output("tube kick mail --state buried --dry-run"),
-        "1 job of mail would be kicked\n"
-    );
+    assert_eq!(host.output("tube kick mail --dry-run"), "1 job of mail would be kicked\n");
+    expect_words(&host, "tube kick mail --dry-run", "--state delayed kicks them");
+    for kicked in ["jobs kicked: 1\n", "jobs kicked: 0\n"] {
+        assert_eq!(host.output("tube kick mail --yes"), kicked);
+    }
 }
 
 #[test]
-fn a_pause_of_a_pattern_says_that_it_misses_empty_tubes() {
+fn a_pause_of_a_pattern_says_that_it_covers_new_tubes() {
     let (host, _server) = Machine::created("");
     for pattern in ["*", "high*"] {
-        expect_words(&host, &format!("tube pause {pattern}"), "an empty tube may not exist");
+        expect_words(&host, &format!("tube pause {pattern}"), "and so is each new tube");
     }
-    assert_eq!(host.output("tube resume *"), "1 paused tube was resumed\n");
+    assert_eq!(
+        host.output("tube resume *"),
+        "1 paused tube was resumed, and new tubes that match * are not paused\n"
+    );
     assert_eq!(host.output("tube pause default"), "1 tube is paused until resumed\n");
 }
 

@@ -116,7 +116,8 @@ fn a_dry_run_counts_the_jobs_that_the_same_filters_list() {
     for (filters, jobs) in [("mail", 3), ("mail --contains red", 2), ("--id 1,2 --contains red", 1)]
     {
         assert_eq!(tube(&format!("jobs {filters}"))["jobs"].as_array().map(Vec::len), Some(jobs));
-        for change in ["clear", "kick", "bury -y", "move --to old", "copy --to old"] {
+        for change in ["clear", "kick --state delayed", "bury -y", "move --to old", "copy --to old"]
+        {
             let expected = json!({"reply": "dry-run", "jobs": jobs, "is_lower_bound": false});
             assert_eq!(tube(&format!("{change} {filters} --dry-run")), expected, "{change}");
         }

@@ -308,7 +308,7 @@ fn check_move(from: Target, to: Target) {
     }
 
     let ended = move_jobs(&from, &to);
-    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
+    assert!(ended.code == Some(1) && ended.stderr.contains("workers hold them"), "{ended:?}");
     assert!(
         ended.stdout.ends_with("Moved: 6. Not moved, because workers have reserved them: 1.\n")
     );

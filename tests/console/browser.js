@@ -18,6 +18,9 @@ const answers = readline.createInterface({ input: process.stdin })[Symbol.asyncI
 const LAPTOP = { width: 1200, height: 720 };
 const PHONE = { width: 375, height: 720 };
 
+/** The round trip of a slow link, ms. */
+const LATENCY = 300;
+
 /** The most presses of Tab to reach anything on a page with few jobs. */
 const TABS_MAX = 40;
 
@@ -97,6 +100,25 @@ async function timed(what, clicked, seen, timeout) {
   console.error(`| ${what} | ${((performance.now() - began) / 1000).toFixed(1)} s |`);
 }
 
+/**
+ * Clicks again while the first request is still under way, and checks that both were sent.
+ * @param {Locator} target
+ */
+async function clickTwice(target) {
+  const page = target.page();
+  await page.waitForLoadState();
+  let posts = 0;
+  const count = (request) => (posts += request.method() === "POST");
+  page.on("request", count);
+  await target.evaluate((it, pause) => {
+    setTimeout(() => it.click(), pause);
+    it.click();
+  }, LATENCY / 2);
+  await page.waitForEvent("load");
+  page.off("request", count);
+  assert.strictEqual(posts, 2);
+}
+
 /** @type {Record<string, (page: Page) => Promise<void>>} */
 const scenarios = {
   /** A job that fails again and again is found, read, mended and put back. */
@@ -142,6 +164,53 @@ const scenarios = {
     await page.getByText("Done: 1 job").waitFor();
     await reach(link(page, /^Log$/), "Enter");
     await page.getByText("delete job").waitFor();
+  },
+
+  /** Over a slow link, each button is clicked twice. A value is wrong, and the session ends while a form is open. */
+  async impatient(page) {
+    const network = await page.context().newCDPSession(page);
+    await network.send("Network.enable");
+    await network.send("Network.emulateNetworkConditions", { offline: false, latency: LATENCY, downloadThroughput: -1, uploadThroughput: -1 });
+    await logIn(page);
+    await page.goto(url + "put?tube=mail");
+    await page.getByRole("textbox", { name: "Body" }).fill("hello");
+    await clickTwice(button(page, "Put"));
+    await page.getByText("Done: 1 job.").waitFor();
+    await page.goto(url + "act?do=copy&tube=mail&to=copies");
+    await clickTwice(button(page, "Copy"));
+    await page.getByText("Done: 1 job.").waitFor();
+    await link(page, /^Back$/).click();
+    await link(page, "Clear").click();
+    await page.getByRole("heading", { name: "Delete 1 job from mail?" }).waitFor();
+    await tell("asked");
+    await clickTwice(button(page, "Delete"));
+    await page.getByText("Done: 1 job.").waitFor();
+    await tell("cleared");
+    await link(page, "Undo").click();
+    await clickTwice(button(page, "Move"));
+    await page.getByText("Done: 1 job.").waitFor();
+    await link(page, /^Back$/).click();
+    await page.getByRole("heading", { name: "Rules" }).click();
+    await page.getByLabel("Max jobs").fill("900");
+    await page.getByLabel("Max failures").fill("three");
+    await button(page, "Save rules").click();
+    await page.locator("label").filter({ hasText: "Max failures" }).getByRole("alert").waitFor();
+    await inspect(page, "refused-rules");
+    await page.getByLabel("Max failures").fill("3");
+    await page.context().clearCookies();
+    await button(page, "Save rules").click();
+    await page.getByText("Your session has ended").waitFor();
+    await inspect(page, "ended");
+    await logIn(await page.context().newPage());
+    await button(page, "Show the form again").click();
+    await page.getByText("from an earlier session").waitFor();
+    await clickTwice(button(page, "Save rules"));
+    await page.getByText("max_jobs=900").waitFor();
+    await link(page, /^Log$/).click();
+    await page.getByRole("heading", { name: "Audit log" }).waitFor();
+    assert.strictEqual(await page.getByRole("rowheader").count(), 5);
+    await page.setViewportSize(PHONE);
+    assert(await page.locator(".table").evaluate((it) => it.scrollWidth <= it.clientWidth), "the log fits a phone");
   },
 
   /** The leader is killed while a page is open, and then this member. */
@@ -286,7 +355,7 @@ const scenarios = {
     await logIn(page);
     await timed("tubes", link(page, /^Tubes$/), link(page, "Next page"));
     await timed("their next page", link(page, "Next page"), link(page, "First page"));
-    await timed("overview", link(page, "Overview"), page.getByText("Longest waits"));
+    await timed("overview", link(page, "Overview"), page.getByText("Waits of the next jobs"));
     await link(page, "Search").click();
     await page.getByLabel("Body contains").fill("<script>");
     await timed("search of all bodies", button(page, "Search"), page.getByText(/1 job found.*Search complete/s), LONG);
@@ -295,7 +364,9 @@ const scenarios = {
     await timed("the large tube", link(page, "mail"), link(page, "Clear"));
     await link(page, "Clear").click();
     await timed("all its jobs to the trash", button(page, "Delete"), page.getByText("Done: "), LONG);
-    await link(page, "Undo").click();
+    // An operation of more than 100,000 jobs has no Undo.
+    await page.goto(url + "tube?name=trash.mail");
+    await link(page, "Move all back").click();
     await timed("and back", button(page, "Move"), page.getByText("Done: "), LONG);
   },
 
@@ -339,7 +410,7 @@ const NO_HTTP = /ERR_(EMPTY_RESPONSE|INVALID_HTTP_RESPONSE|CONNECTION_RESET|CONN
 
 /** The error that a scenario brings about. */
 const EXPECTED = {
-  kill: /ERR_CONNECTION_/, tour: /status of 400/, finished: /status of 409/, stranger: /net::ERR_|WebSocket connection/,
+  impatient: /status of 40[03]/, kill: /ERR_CONNECTION_/, tour: /status of 400/, finished: /status of 409/, stranger: /net::ERR_|WebSocket connection/,
 };
 
 (async () => {
@@ -347,7 +418,8 @@ const EXPECTED = {
     "--disable-component-update", "--disable-sync"];
   const browser = await chromium.launch({ executablePath, args });
   try {
-    const page = await browser.newPage({ viewport: LAPTOP });
+    // The certificate of a proxy is from an authority of the test.
+    const page = await (await browser.newContext({ viewport: LAPTOP, ignoreHTTPSErrors: true })).newPage();
     page.setDefaultTimeout(60_000);
     const faults = [];
     page.on("dialog", (dialog) => faults.push(`a dialog: ${dialog.message()}`));

@@ -6,11 +6,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+use super::proxy_tests::Proxy;
 use super::{PASSWORD, Visitor, flags, guarded, put, start};
 use crate::memory::peak_bytes;
 use crate::metrics::member_port;
 use crate::support::{
-    Client, Cluster, ClusterOptions, Server, ServerOptions, Target, Transport, agent_of,
+    Client, Cluster, ClusterOptions, Machine, Server, ServerOptions, Target, Transport, agent_of,
     cluster_options, left_out, number_from_environment,
 };
 
@@ -38,6 +39,10 @@ pub(crate) struct Person {
 impl Person {
     /// `None` if there is no browser here, or nothing to drive it with.
     pub(crate) fn start(scenario: &str, port: u16) -> Option<Self> {
+        Self::at(scenario, &format!("http://localhost:{port}/"))
+    }
+
+    fn at(scenario: &str, url: &str) -> Option<Self> {
         let probe = Command::new("node")
             .args(["-e", "require('playwright-core'); require('axe-core')"])
             .output();
@@ -52,9 +57,8 @@ impl Person {
             return None;
         };
         let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/console/browser.js");
-        let url = format!("http://localhost:{port}/");
         let mut command = Command::new("node");
-        command.arg(script).args([scenario, &url, PASSWORD]).arg(chromium);
+        command.arg(script).args([scenario, url, PASSWORD]).arg(chromium);
         command.args(env::var_os("BEANPOLE_PICTURES"));
         let mut process = command
             .stdin(Stdio::piped())
@@ -156,6 +160,51 @@ fn a_page_tells_that_a_member_has_died() {
     cluster.kill(shown);
     person.go_on();
     person.finish();
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn an_impatient_operator_of_a_distant_server_acts_once() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    be_impatient(&format!("http://localhost:{port}/"), &mut server.connect(), || ());
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn an_impatient_operator_acts_once_behind_the_packaged_proxy_although_the_leader_fails() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let options = ClusterOptions { flags: flags(dir.path()), ..cluster_options() };
+    let mut cluster = Cluster::start_with(options).expect("nothing special is asked for");
+    let (leader, tls_port) = (cluster.leader(), Machine::new().port + 1);
+    let shown = cluster.follower_beside(leader);
+    let Some(_proxy) = Proxy::packaged(member_port(&cluster, shown), tls_port) else { return };
+    be_impatient(&format!("https://localhost:{tls_port}/"), &mut cluster.client(shown), || {
+        cluster.kill(leader);
+        cluster.wait_in_step_of(2);
+    });
+}
+
+/// `meanwhile` runs between a question and its answer.
+fn be_impatient(url: &str, client: &mut Client, meanwhile: impl FnOnce()) {
+    let Some(mut person) = Person::at("impatient", url) else { return };
+    let expect_jobs = |client: &mut Client, tube: &str, jobs: u32| {
+        let stats = client.ask(&format!("stats-tube {tube}")).expect("it is served");
+        assert!(stats.contains(&format!("current-jobs-ready: {jobs}\n")), "{stats}");
+    };
+    person.wait_for("asked");
+    expect_jobs(client, "mail", 1);
+    expect_jobs(client, "copies", 1);
+    fill(client, "mail", 50);
+    meanwhile();
+    person.go_on();
+    person.wait_for("cleared");
+    expect_jobs(client, "mail", 50);
+    fill(client, "trash.mail", 3);
+    person.go_on();
+    person.finish();
+    expect_jobs(client, "mail", 51);
+    expect_jobs(client, "trash.mail", 3);
 }
 
 #[test]

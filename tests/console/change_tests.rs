@@ -4,8 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use super::{Visitor, guarded, put};
-use crate::support::{PATIENCE, now};
+use super::{Form, Visitor, guarded, put};
 
 /// Sends a form for a change of jobs, and returns the page that says that it is done.
 pub(super) fn act(visitor: &Visitor, form: &str) -> String {
@@ -14,16 +13,9 @@ pub(super) fn act(visitor: &Visitor, form: &str) -> String {
 
 /// The same for a form with another address.
 pub(super) fn submit(visitor: &Visitor, path: &str, form: &str) -> String {
-    let begun = visitor.post(path, form);
-    let address = begun.head.lines().find_map(|line| line.strip_prefix("location: "));
-    let deadline = now() + PATIENCE;
-    loop {
-        let page = visitor.get(address.unwrap_or_else(|| panic!("{begun:?}"))).body;
-        if page.contains("Done: ") {
-            return page;
-        }
-        assert!(now() < deadline, "{page}");
-    }
+    let page = visitor.result_of(path, form);
+    assert!(page.contains("Done: "), "{page}");
+    page
 }
 
 #[test]
@@ -51,14 +43,70 @@ fn the_scope_of_the_action_row_decides_between_selected_and_all_jobs() {
 }
 
 #[test]
-fn no_undo_is_offered_that_would_bring_back_what_was_deleted_before() {
+fn undo_takes_only_the_jobs_of_its_action() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
-    let ann = Visitor::new(port);
-    for has_undo in [true, false] {
-        put(&mut server, "mail", b"hello").expect("it is served");
-        assert_eq!(act(&ann, "do=delete&tube=mail").contains("Undo"), has_undo);
+    let (ann, mut client) = (Visitor::new(port), server.connect());
+    let mut tube_of = |id: u64| {
+        let stats = client.ask(&format!("stats-job {id}")).expect("it is served");
+        stats.lines().find_map(|it| it.strip_prefix("tube: ")).expect("it exists").replace('"', "")
+    };
+    let confirm = |address: &str| act(&ann, &Form::of(&ann.get(address).body, "/act").to_string());
+    for tube in ["trash.mail", "mail", "mail", "mail"] {
+        put(&mut server, tube, b"hello").expect("it is served");
     }
+    assert!(ann.get("/act?do=delete&tube=mail").body.contains("You can undo this."));
+    assert!(confirm("/act?do=delete&tube=mail").contains("/act?undo=1"));
+    // Job 4 is restored and deleted on purpose, job 5 is deleted later, and job 6 is put there.
+    put(&mut server, "mail", b"poison").expect("it is served");
+    for form in ["do=move&job=4&to=mail", "do=delete&job=4&job=5"] {
+        act(&ann, form);
+    }
+    put(&mut server, "trash.mail", b"hello").expect("it is served");
+    assert!(confirm("/act?undo=1").contains("Done: 2 jobs"));
+    let (mail, trash) = ("mail", "trash.mail");
+    assert_eq!([1, 2, 3, 4, 5, 6].map(&mut tube_of), [trash, mail, mail, trash, trash, trash]);
+    assert!(confirm("/act?undo=1").contains("Done: 0 jobs"));
+    assert!(ann.get("/act?do=delete&tube=trash.mail").body.contains("This cannot be undone."));
+}
+
+#[test]
+fn a_clear_takes_a_job_that_a_worker_gives_back_but_none_that_arrives() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    let (ann, mut worker) = (Visitor::new(port), server.connect());
+    for tube in ["other", "mail", "mail"] {
+        put(&mut server, tube, b"hello").expect("it is served");
+    }
+    worker.expect_prefix("reserve-job 2", "RESERVED");
+    let question = ann.get("/act?do=purge&tube=mail").body;
+    assert!(question.contains("Purge 2 jobs from mail?"), "{question}");
+    worker.expect("release 2 0 0", "RELEASED");
+    act(&ann, "do=move&job=1&to=mail");
+    put(&mut server, "mail", b"hello").expect("it is served");
+    assert!(act(&ann, &Form::of(&question, "/act").to_string()).contains("Done: 2 jobs"));
+    let exist =
+        [1, 2, 3, 4].map(|id| worker.ask(&format!("peek {id}")).expect("a reply") != "NOT_FOUND");
+    assert_eq!(exist, [true, false, false, true]);
+}
+
+#[test]
+fn no_rule_acts_on_the_trash() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    let (ann, mut client) = (Visitor::new(port), server.connect());
+    put(&mut server, "pay.eu", b"hello").expect("it is served");
+    act(&ann, "do=delete&tube=pay.eu");
+    assert_eq!(ann.post("/rules", "name=a&pattern=*.eu&expire=1s").status, 303);
+    put(&mut server, "ship.eu", b"hello").expect("it is served");
+    let mut stats = |id| client.ask(&format!("stats-job {id}")).expect("it is served");
+    crate::support::wait_until("the other job expires", crate::support::PATIENCE, || {
+        stats(2).contains("state: buried")
+    });
+    assert!(stats(1).contains("state: ready"));
+    assert!(
+        ann.post("/rules", "name=a&pattern=trash.*&expire=1s").body.contains("no rule applies")
+    );
 }
 
 #[test]

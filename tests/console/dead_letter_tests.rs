@@ -38,7 +38,7 @@ fn dead_letters_are_no_backlog_in_top_the_overview_and_the_metrics() {
     for part in ["<span>Ready</span><strong>0</strong>", "1 failed job in dead-letter tubes."] {
         assert!(overview.contains(part), "{part}: {overview}");
     }
-    assert!(!overview.contains("Longest waits"), "{overview}");
+    assert!(!overview.contains("Waits of the next jobs"), "{overview}");
     let found = ann.get("/search?contains=App%5CMail").body;
     assert!(found.contains(r"<mark>App\\Mail</mark>"), "{found}");
 }

@@ -4,11 +4,11 @@ use std::fmt;
 
 /// The fields of a form, in order.
 #[derive(Clone, Debug)]
-pub(super) struct Form(Vec<(String, String)>);
+pub(crate) struct Form(Vec<(String, String)>);
 
 impl Form {
     /// The form that is posted to `action`.
-    pub(super) fn of(page: &str, action: &str) -> Self {
+    pub(crate) fn of(page: &str, action: &str) -> Self {
         let start = format!("method=\"post\" action=\"{action}\"");
         let form = between(page, &start, "</form>").unwrap_or_else(|| panic!("{action}: {page}"));
         let field = |element: &str| {
@@ -31,8 +31,13 @@ impl Form {
         Self(form.split('<').filter_map(field).collect())
     }
 
+    /// Adds the value of the button that sends it.
+    pub(crate) fn press(&mut self, name: &str, value: &str) {
+        self.0.push((name.to_owned(), value.to_owned()));
+    }
+
     /// Types into a field.
-    pub(super) fn with(mut self, name: &str, value: &str) -> Self {
+    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         let field = self.0.iter_mut().find(|(own, _)| own == name);
         field.unwrap_or_else(|| panic!("no field {name}")).1 = value.to_owned();
         self

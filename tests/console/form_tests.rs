@@ -150,10 +150,11 @@ fn editing_a_job_does_not_undo_concurrent_changes() {
 fn a_deletion_applies_only_to_jobs_as_they_were_confirmed() {
     let mut scene = Scene::new();
     put(&mut scene.server, "mail", b"x").expect("a reply");
-    let delete = scene.form("/act?do=delete&job=1", "/act");
+    let [delete, other_tab] = [(); 2].map(|()| scene.form("/act?do=delete&job=1", "/act"));
     act(&scene.visitor, &delete.to_string());
-    // A double click must not delete the job from the trash.
-    scene.submit("/act", &delete, 409);
+    // Neither a double click nor a second tab must delete the job from the trash.
+    assert!(act(&scene.visitor, &delete.to_string()).contains("Done: 1 job"));
+    scene.submit("/act", &other_tab, 409);
     act(&scene.visitor, "do=bury&job=1");
     let purge = scene.form("/act?do=purge&job=1", "/act");
     assert_eq!(scene.ask("kick-job 1"), "KICKED");
@@ -168,11 +169,11 @@ fn a_release_takes_a_job_only_from_the_worker_that_had_it_at_the_question() {
     let (mut stuck, mut next) = (scene.server.connect(), scene.server.connect());
     stuck.expect_prefix("reserve-job 1", "RESERVED");
     assert!(scene.visitor.get("/job?id=1").body.contains(r#"value="release""#));
-    let release = scene.form("/act?do=release&job=1", "/act");
+    let [release, other_tab] = [(); 2].map(|()| scene.form("/act?do=release&job=1", "/act"));
     assert!(act(&scene.visitor, &release.to_string()).contains("Done: 1 job"));
     assert_eq!(scene.stats("stats-job 1", ["state", "timeouts"]), ["ready", "0"]);
     next.expect_prefix("reserve-job 1", "RESERVED");
-    scene.submit("/act", &release, 409);
+    scene.submit("/act", &other_tab, 409);
     next.expect_prefix("touch 1", "TOUCHED");
 }
 
@@ -190,4 +191,61 @@ fn every_duration_field_takes_units() {
         let page = scene.visitor.get(&format!("/search?older={older}&state=Delayed")).body;
         assert!(page.contains(found), "{page}");
     }
+}
+
+#[test]
+fn a_refused_form_comes_back_with_its_values_and_the_message_beside_the_field() {
+    let mut scene = Scene::new();
+    put(&mut scene.server, "mail", b"x").expect("a reply");
+    for (address, action, kept, (field, wrong, right), words) in [
+        (
+            "/tube?name=mail",
+            "/rules",
+            ("max_jobs", "7"),
+            ("max_failures", "<3", "3"),
+            "Max failures per job",
+        ),
+        (
+            "/tube?name=mail",
+            "/rules",
+            ("max_jobs", "8"),
+            ("schedule_ttr", "1m", ""),
+            "Scheduled job TTR",
+        ),
+        ("/pause?tubes=mail", "/pause", ("tubes", "mail"), ("seconds", "soon", "1h"), "Duration"),
+        ("/put?tube=mail", "/put", ("body", "typed"), ("tube", "a b", "mail"), "<code>a b</code>"),
+        (
+            "/act?do=move&tube=mail",
+            "/act",
+            ("count", "2"),
+            ("to", "-x", "other"),
+            "<code>-x</code>",
+        ),
+    ] {
+        let form = scene.form(address, action).with(kept.0, kept.1).with(field, wrong);
+        let page = scene.submit(action, &form, 400);
+        let (_, after) = page.split_once(&format!("name=\"{field}\" aria-invalid")).expect(&page);
+        let label = after.split("</label>").next().expect("it ends");
+        assert!(label.contains(words) && !page.contains('`'), "{page}");
+        let again = Form::of(&page, action);
+        assert_eq!(
+            again.clone().with(kept.0, kept.1).with(field, wrong).to_string(),
+            again.to_string()
+        );
+        scene.submit(action, &again.with(field, right), 303);
+    }
+}
+
+#[test]
+fn a_form_outlasts_its_session_and_acts_only_when_it_is_sent_again() {
+    let mut scene = Scene::new();
+    let form = scene.form("/put?tube=mail", "/put").with("body", "typed\n<b>");
+    scene.visitor.post("/logout", "");
+    let kept = Form::of(&scene.submit("/put", &form, 403), "/put");
+    scene.visitor = Visitor::new(scene.visitor.port);
+    let page = scene.submit("/put", &kept, 403);
+    assert!(page.contains("earlier session") && !page.contains("carried out before"), "{page}");
+    assert_eq!(scene.ask("peek 1"), "NOT_FOUND");
+    scene.submit("/put", &Form::of(&page, "/put"), 303);
+    assert_eq!(scene.ask("peek 1"), "FOUND 1 9\r\ntyped\n<b>");
 }

@@ -11,13 +11,15 @@ mod link_tests;
 mod page_tests;
 mod pool_tests;
 mod proxy_tests;
+mod search_tests;
 
 use std::path::Path;
 use std::{fs, io};
 
 pub(crate) use self::browser_tests::Person;
+pub(crate) use self::form::Form;
 use crate::metrics::{Answer, port, send};
-use crate::support::{MEMBER, Machine, Server, ServerOptions, Target};
+use crate::support::{MEMBER, Machine, PATIENCE, Server, ServerOptions, Target, now};
 
 /// What the file with the password has.
 const PASSWORD: &str = "a bean is 7 pods";
@@ -98,6 +100,22 @@ impl Visitor {
             &[&origin, &format!("Cookie: {}", self.cookie)],
             &format!("{form}&token={}", self.token),
         )
+    }
+
+    /// Sends a form, and returns the page with its result.
+    pub(crate) fn result_of(&self, path: &str, form: &str) -> String {
+        let (begun, deadline) = (self.post(path, form), now() + PATIENCE);
+        let Some(address) = begun.head.lines().find_map(|line| line.strip_prefix("location: "))
+        else {
+            return begun.body;
+        };
+        loop {
+            let page = self.get(address).body;
+            if !page.contains("<progress") {
+                return page;
+            }
+            assert!(now() < deadline, "{page}");
+        }
     }
 
     fn post_with(&self, path: &str, headers: &[&str], form: &str) -> Answer {

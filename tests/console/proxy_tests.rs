@@ -20,14 +20,27 @@ const SITES: [(&str, Option<&str>); 3] = [
 ];
 
 /// nginx on a Unix socket, and a cookie jar.
-struct Proxy {
+pub(super) struct Proxy {
     _nginx: Process,
     dir: tempfile::TempDir,
     origin: &'static str,
 }
 
 impl Proxy {
-    fn start(port: u16, (origin, directives): (&'static str, Option<&str>)) -> Option<Self> {
+    fn start(port: u16, site: (&'static str, Option<&str>)) -> Option<Self> {
+        Self::start_also_on(port, site, None)
+    }
+
+    /// The packaged configuration, on a port of the loopback interface.
+    pub(super) fn packaged(port: u16, tls_port: u16) -> Option<Self> {
+        Self::start_also_on(port, SITES[2], Some(tls_port))
+    }
+
+    fn start_also_on(
+        port: u16,
+        (origin, directives): (&'static str, Option<&str>),
+        tls_port: Option<u16>,
+    ) -> Option<Self> {
         let exists = |program: &&str| Command::new(program).arg("-V").output().is_ok();
         let Some(nginx) =
             ["nginx", "/usr/sbin/nginx"].into_iter().find(exists).filter(|_| exists(&"curl"))
@@ -39,7 +52,8 @@ impl Proxy {
         let path = dir.path();
         let program = Target::Beanpole.program().expect("it was built");
         Certificates::make(&program, path, &["console=queue.test"]).expect("they are new");
-        fs::write(path.join("nginx.conf"), config(path, port, directives)).expect("writable");
+        fs::write(path.join("nginx.conf"), config(path, port, directives, tls_port))
+            .expect("writable");
         let mut command = Command::new(nginx);
         command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(path);
         let log = File::create(path.join("log")).expect("writable");
@@ -69,14 +83,15 @@ impl Proxy {
     }
 }
 
-fn config(dir: &Path, port: u16, directives: Option<&str>) -> String {
+fn config(dir: &Path, port: u16, directives: Option<&str>, tls_port: Option<u16>) -> String {
+    let also = tls_port.map(|it| format!("listen 127.0.0.1:{it} ssl; ")).unwrap_or_default();
     let plain = |it| {
         format!("server {{ listen 443; location / {{ proxy_pass http://127.0.0.1:11380; {it} }} }}")
     };
     let server = directives
         .map_or(PACKAGED.to_owned(), plain)
         .replace("11380", &port.to_string())
-        .replace("listen 443", &format!("listen unix:{}/socket", dir.display()))
+        .replace("listen 443", &format!("{also}listen unix:{}/socket", dir.display()))
         .replace("/etc/nginx/tls", &dir.to_string_lossy());
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let temporary = temporary.map(|name| format!("{name}_temp_path {name};\n")).concat();

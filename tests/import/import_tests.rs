@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use super::scene::{expect_same, import, import_command, jobs, order, server, work};
 use crate::support::{
-    LoopDisk, PATIENCE, Process, Random, Server, ServerOptions, Target, Transport, alone, left_out,
-    now, number_from_environment, run_to_end,
+    LoopDisk, PATIENCE, Process, Random, Server, ServerOptions, Target, alone, left_out, now,
+    number_from_environment, run_to_end,
 };
 
 /// The exit status for a data directory that cannot be used.
@@ -149,12 +149,12 @@ fn an_import_into_a_running_server_can_be_cut_short_and_repeated() {
     let Some(scene) = Scene::new(6, 3000, &[]) else { return };
     let mut beanstalkd = server(Target::Beanstalkd, &scene.copy, &[]);
     let (expected, _) = order(&mut beanstalkd.connect());
-    let options = ServerOptions { transport: Transport::Tcp, ..Default::default() };
-    let mut beanpole = Server::start(Target::Beanpole, options);
-    let address = format!("127.0.0.1:{}", beanpole.port().expect("it has a TCP port"));
+    let data = scene.work.join("running");
+    let mut beanpole = server(Target::Beanpole, &data, &[]);
+    beanpole.connect().expect_prefix("stats", "OK ");
     let command = || {
         let mut command = import_command(&scene.log);
-        command.current_dir(&scene.work).args(["--to", &address]);
+        command.arg("--to").env("BEANPOLE_DATA_DIR", &data);
         command
     };
     // Killed after the first jobs have come.

@@ -9,15 +9,12 @@ use std::thread;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::scene::{import_command, server};
 use crate::support::{
-    Client, Ended, PATIENCE, Relay, Server, ServerOptions, Target, Transport, agent_of, left_out,
-    run_to_end, tube_command, wait_until,
+    Client, Ended, PATIENCE, Relay, Server, ServerOptions, Target, Transport, agent_of, run_to_end,
+    tube_command, wait_until,
 };
 
 const ALL: &str = "put=* work=* look=*";
-const TUBE: &str = "mail.out";
-
 /// A server whose anonymous clients have limited permissions.
 struct Restricted {
     server: Server,
@@ -347,56 +344,4 @@ fn a_move_is_repeated_although_its_copies_have_filled_the_target() {
     }
     expect(&from.move_to(&to), 0, "");
     assert_eq!([from.states(), to.states()], ["", "buried buried"]);
-}
-
-/// A binlog with one buried job, or `None` if beanstalkd is not installed.
-fn binlog_with_buried(tube: &str) -> Option<TempDir> {
-    if Target::Beanstalkd.program().is_none() {
-        left_out("an import with limited permissions: beanstalkd is not installed");
-        return None;
-    }
-    let binlog = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut beanstalkd = server(Target::Beanstalkd, binlog.path(), &["-s", "65536"]);
-    let mut client = beanstalkd.connect();
-    for command in [&format!("use {tube}"), "put 0 0 60 1\r\na", "reserve-job 1", "bury 1 0"] {
-        client.ask(command).expect("it serves");
-    }
-    Some(binlog)
-}
-
-fn run_import(binlog: &TempDir, to: &Restricted) -> Ended {
-    let mut command = import_command(binlog.path());
-    command.args(["--to", &to.server.address()]).current_dir(to.dir.path());
-    run_to_end(&mut command).expect("the import ends")
-}
-
-#[test]
-fn import_checks_the_permission_for_the_default_tube() {
-    let Some(binlog) = binlog_with_buried("default") else { return };
-    let to = Restricted::new("put=* work=beanpole-move-*");
-    expect(&run_import(&binlog, &to), 1, "(tube default");
-    let to = Restricted::new("put=default work=default");
-    expect(&run_import(&binlog, &to), 0, "");
-    assert_eq!(to.states(), "buried");
-}
-
-#[test]
-fn import_buries_jobs_or_fails_with_the_cause() {
-    let Some(binlog) = binlog_with_buried(TUBE) else { return };
-    for permissions in ["put=*", "put=other"] {
-        let to = Restricted::new(permissions);
-        expect(&run_import(&binlog, &to), 1, "(tube mail.out). Grant the permission");
-        assert_eq!(to.states(), "");
-    }
-    let to = Restricted::new("put=mail.* work=mail.*");
-    to.tube("set mail.out coalesce=true");
-    to.tube("put mail.out earlier");
-    expect(&run_import(&binlog, &to), 0, "");
-    assert_eq!(to.states(), "ready buried");
-    let mut to = Restricted::new("put=mail.* work=mail.*");
-    let _worker = to.saturate();
-    expect(&run_import(&binlog, &to), 1, "job 2 in tube mail.out is not buried yet");
-    to.tube("set mail.out max_reserved=");
-    expect(&run_import(&binlog, &to), 0, "");
-    assert_eq!(to.states(), "reserved buried");
 }

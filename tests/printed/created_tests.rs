@@ -49,7 +49,7 @@ fn pasted_commands_change_only_the_access_that_they_are_about() {
         || Client::tcp(port).unwrap().put("0 9999 60", b"job").unwrap().starts_with("INSERTED");
     assert!(!can_put());
     let grant = command_in(&wait_for_log(|| host.log(), "token set"), "beanpole token set");
-    terminal.paste(&grant.replace("..", &format!("put=a,default {LOCAL}")), &["tokens"]);
+    terminal.paste(&format!("{grant} {LOCAL}"), &["tokens"]);
     assert!(can_put());
 
     let wider = format!("{fleet} --allow 'put=*' 'work=$b'");

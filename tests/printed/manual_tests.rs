@@ -29,12 +29,7 @@ fn pasted_commands_work_on_a_single_server() {
 
     let source = Machine::new();
     let _source = source.serve(&format!("-l 127.0.0.1 -p {} -b data", source.port + 1), READY);
-    source.output("tube put d;$(e) text -b data");
-    source.output("tube pause d;$(e) --for 1h -b data");
     let line = format!("beanpole move --from 127.0.0.1:{} {LOCAL}", source.port + 1);
-    let paused = terminal.paste(&terminal.advised(&line, "beanpole tube pause"), &[]);
-    assert!(paused.contains("1 tube is paused"), "{paused}");
-
     source.output("tube put d;$(e) text -b data");
     let by_address = line.replace(LOCAL, &format!("--to 127.0.0.1:{port}"));
     assert!(terminal.advised(&by_address, "beanpole tube pause").ends_with("--profile TARGET"));

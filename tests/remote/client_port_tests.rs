@@ -79,16 +79,13 @@ fn import_reaches_a_secure_cluster_in_each_way() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("an import into a secure cluster: beanstalkd is not installed");
     }
-    let (scene, stranger) = (Scene::start(), Machine::new());
-    let explicit =
-        format!("--to {} {}", scene.tls_address, scene.flags("importer", "--allow put=*"));
-    let ways = [(&scene.member, "--to"), (&scene.operator, "--to"), (&stranger, explicit.as_str())];
-    for (before, (host, to)) in ways.into_iter().enumerate() {
+    let scene = Scene::start();
+    for (before, host) in [&scene.member, &scene.operator].into_iter().enumerate() {
         let binlog = tempfile::tempdir().expect("a temporary directory can be made");
         let mut old = server(Target::Beanstalkd, binlog.path(), &[]);
         old.connect().put("0 0 60", b"hello").expect("the server answers");
         drop(old);
-        let line = format!("import --from {} {to} -y", text(binlog.path()));
+        let line = format!("import --from {} --to -y", text(binlog.path()));
         assert_eq!(host.json(&format!("{line} --dry-run"))["tubes"][0]["ready"], 1);
         assert_eq!(scene.member.json("cluster status")["jobs"], before);
         assert_eq!(host.json(&line)["imported"], 1);

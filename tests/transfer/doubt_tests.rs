@@ -103,7 +103,7 @@ fn follow_finishes_the_batch_of_a_move_that_was_killed_beside_it() {
     let line = format!("move --tube default --from {}", scene.trap.before_port(address));
     scene.interrupt(&line, &["delete "], 0);
     gate.release(true);
-    scene.target.client(0).expect("reserve-with-timeout 20", "RESERVED 1 1\r\na");
+    scene.target.client(0).expect("reserve-with-timeout 20", "RESERVED 200000000 1\r\na");
     server.connect().expect("peek 1", "NOT_FOUND");
 }
 

@@ -1,7 +1,7 @@
 //! Single cases of `import --to`.
 
 use super::scene::{Scene, put, source};
-use crate::support::{Agent, Machine, Target, wait_for_log};
+use crate::support::{Machine, Target};
 
 #[test]
 #[ignore = "long: .ci/run long"]
@@ -77,7 +77,7 @@ fn an_imported_binlog_is_recognized_by_its_one_remaining_job() {
 }
 
 #[test]
-fn a_queue_knows_its_own_import_and_takes_no_other_for_it() {
+fn a_queue_knows_its_own_import_and_an_address_is_refused() {
     let (dir, host) = (tempfile::tempdir().unwrap(), Machine::new());
     let Some((mut old, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
     put(&mut old.connect(), "a", (1, 0), 0);
@@ -87,29 +87,11 @@ fn a_queue_knows_its_own_import_and_takes_no_other_for_it() {
         host.start(&format!("-l 127.0.0.1 -p {} -b {data}", host.port), "ready, listening")
     };
     host.output(&format!("{import} -b offline"));
-    let mut server = serve("offline");
+    let _server = serve("offline");
     std::fs::write(host.path("toml"), "data_dir = 'offline'").unwrap();
     assert!(host.output(&format!("{import} --to --config toml")).contains("put 0 jobs; 1 were"));
-    std::fs::write(host.path("secret"), "s".repeat(32)).unwrap();
-    std::fs::set_permissions(
-        host.path("secret"),
-        std::os::unix::fs::PermissionsExt::from_mode(0o600),
-    )
-    .unwrap();
-    let table =
-        format!("[cluster]\nlisten = '127.0.0.1:{}'\nsecret_file = 'secret'", host.port + 90);
-    std::fs::write(host.path("toml"), table).unwrap();
-    for (data, code, words) in [
-        ("a", 0, "put 1 jobs"),
-        ("b", 0, "skipping the first 1 jobs"),
-        ("b --config toml", 0, "put 0 jobs"),
-        ("a --config toml", 1, "with another server"),
-    ] {
-        server.kill();
-        server = serve(data);
-        let ended = host.run(&format!("{import} --to 127.0.0.1:{}", host.port));
-        assert!(ended.code == Some(code) && format!("{ended:?}").contains(words), "{ended:?}");
-    }
+    let ended = host.run(&format!("{import} --to 127.0.0.1:{}", host.port));
+    assert!(ended.code == Some(5) && ended.stderr.contains("127.0.0.1"), "{ended:?}");
 }
 
 #[test]
@@ -131,43 +113,6 @@ fn a_move_does_not_bring_the_jobs_of_a_binlog_that_became_its_data_directory() {
     client.expect("delete 1", "DELETED");
     put(&mut client, "b", (1, 0), 0);
     assert!(host.output(&line).contains("Moved: 1."));
-}
-
-/// Runs an import by puts that fails after the first of two jobs. Returns the command without its address, and its output.
-fn fail_halfway(scene: &Scene, binlog: &std::path::Path) -> Option<(String, String)> {
-    let (mut server, _) = source(Target::Beanstalkd, Some(binlog))?;
-    for name in ["a", "b"] {
-        put(&mut server.connect(), name, (1, 0), 0);
-    }
-    server.kill();
-    let line = format!("import --from {} --to", binlog.display());
-    scene.expect("tube set default max_jobs=1", 0, "");
-    let ended = scene.expect(&format!("{line} {}", scene.target.address(0)), 1, "OUT_OF_MEMORY");
-    scene.expect("tube set default max_jobs=9", 0, "");
-    Some((line, ended.stdout))
-}
-
-#[test]
-fn an_import_by_puts_says_where_to_repeat_it() {
-    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-    let Some((line, said)) = fail_halfway(&scene, dir.path()) else { return };
-    let journal = scene.host.path("beanpole-import").canonicalize().unwrap();
-    let advice = format!("only {} has its progress.", journal.display());
-    assert!(said.contains(&format!("{advice} It starts with the first job")), "{said}");
-    scene.expect(&format!("{line} {}", scene.target.address(0)), 0, &format!("{advice}\n"));
-    assert_eq!(scene.take_jobs(), ["a ready 1 1", "b ready 1 1"]);
-}
-
-#[test]
-fn an_import_by_puts_is_not_begun_again_without_its_address() {
-    let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-    let Some((line, _)) = fail_halfway(&scene, dir.path()) else { return };
-    // The member has another name for its client port than the operator had.
-    let (path, address) = (scene.host.path("beanpole-import"), scene.target.address(0).to_string());
-    let journal = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(&path, journal.replace(&address, "127.0.0.1:11310")).unwrap();
-    scene.expect(&line, 1, "Continue it with --to 127.0.0.1:11310.");
-    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
 }
 
 #[test]
@@ -204,41 +149,19 @@ fn a_move_does_not_bring_the_jobs_of_an_imported_binlog() {
 }
 
 #[test]
-fn a_move_recognizes_an_imported_binlog_by_the_job_that_workers_get_last() {
-    for delay in [0, 3600] {
-        let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-        let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else {
-            return;
-        };
-        let mut client = server.connect();
-        for id in 1..=2000 {
-            put(&mut client, "a", (if id == 777 { 2 } else { 1 }, delay), 0);
-        }
-        server.kill();
-        scene.expect(&format!("import --from {} --to", dir.path().display()), 0, "put 2000 jobs");
-        server.restart();
-        client = server.connect();
-        for id in (1..=2000).filter(|id| *id != 777) {
-            client.expect(&format!("delete {id}"), "DELETED");
-        }
-        scene.expect(&format!("move --from {address}"), 1, "such as job 777.");
-    }
-}
-
-#[test]
-fn an_import_refuses_an_agent_and_a_beanstalkd_at_once() {
+fn a_move_recognizes_any_job_of_an_imported_binlog() {
     let (scene, dir) = (Scene::new(1), tempfile::tempdir().unwrap());
-    let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
-    put(&mut server.connect(), "a", (1, 0), 0);
+    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let mut client = server.connect();
+    (1..=2000).for_each(|_| _ = put(&mut client, "a", (1, 0), 0));
     server.kill();
-    let (_other, beanstalkd) = source(Target::Beanstalkd, None).unwrap();
-    let agent = Agent::before(scene.target.program(), &[scene.target.address(0)]).unwrap();
-    for address in [agent.address(), beanstalkd] {
-        let line = format!("import --from {} --to {address}", dir.path().display());
-        scene.expect(&line, 1, &format!("{address} is an agent or a beanstalkd"));
+    scene.expect(&format!("import --from {} --to", dir.path().display()), 0, "put 2000 jobs");
+    server.restart();
+    client = server.connect();
+    for id in (1..=2000).filter(|id| ![777, 778, 1500].contains(id)) {
+        client.expect(&format!("delete {id}"), "DELETED");
     }
-    let line = format!("import --from {} --to 127.0.0.1:{}", dir.path().display(), scene.host.port);
-    let _waiting = scene.host.spawn(&mut scene.host.command(&line));
-    wait_for_log(|| scene.host.log(), &format!("{}: Connection refused", scene.host.port));
-    assert!(scene.take_jobs().is_empty() && !scene.host.path("beanpole-import").exists());
+    scene.expect(&format!("move --from {address}"), 1, "a binlog that was imported");
+    scene.expect("cluster status", 0, "jobs 2000,");
+    scene.target.client(0).expect("peek 777", "NOT_FOUND");
 }

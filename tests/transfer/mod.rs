@@ -5,6 +5,7 @@ mod doubt_tests;
 mod follow_tests;
 mod import_tests;
 mod interruption_tests;
+mod kept_tests;
 mod move_tests;
 mod scene;
 mod trap;

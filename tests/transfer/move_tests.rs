@@ -277,7 +277,7 @@ fn a_new_ready_job_does_not_wait_for_a_backlog_of_buried_ones() {
     std::thread::sleep(std::time::Duration::from_secs(1));
     scene.trap.release(true);
     process.wait_for_end(PATIENCE).expect("it ends");
-    scene.target.client(0).expect("peek-ready", "FOUND 2 3\r\nnew");
+    scene.target.client(0).expect("peek-ready", "FOUND 200000001 3\r\nnew");
 }
 
 #[test]
@@ -373,25 +373,21 @@ fn a_frozen_move_publishes_nothing_that_another_has_moved_from_the_restarted_sou
 }
 
 #[test]
-fn a_move_says_that_a_saved_id_can_name_another_job() {
+fn a_move_by_puts_says_that_a_saved_id_can_name_another_job() {
     let (scene, _server, _, line) = start(Target::Beanpole).unwrap();
+    let line = format!("{line} --to {}", scene.target.address(0));
     scene.expect(&line, 0, "can name another job afterwards. Only `beanpole import --data-dir`");
 }
 
 #[test]
 fn a_paused_tube_is_named_before_its_jobs_are_moved() {
     let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
-    let warning = "paused at the source: default.";
+    let warning = "pauses them at the target for the same time: default";
     client.expect("pause-tube default 3600", "PAUSED");
     put(&mut client, "a", (1, 0), 0);
     let mut process = scene.start(&line, &["\"stage\""], 0);
     assert!(scene.host.log().contains(warning));
-    let said = scene.expect(&format!("{line} --dry-run"), 0, warning).stderr;
-    scene.expect(
-        said.split('`').nth(1).unwrap().replace('\'', "").trim_start_matches("beanpole "),
-        0,
-        "",
-    );
+    scene.expect(&format!("{line} --dry-run"), 0, warning);
     scene.trap.release(true);
     assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
     assert_eq!(scene.host.log().matches(warning).count(), 1);

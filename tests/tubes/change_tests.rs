@@ -77,7 +77,7 @@ fn a_copy_of_jobs_on_disk_takes_smaller_steps() {
     let mut client = server.connect();
     let first_step = |to: &str| {
         let (selection, change) = (of("work"), JobChange::CopyTo(to.into()));
-        let request = JobChangeRequest { selection, change, after: None, limit: None };
+        let request = JobChangeRequest::new(selection, change);
         match ask(data.path(), &Request::ChangeJobs(request)) {
             Reply::JobsChanged(step) => step.jobs,
             other => panic!("nothing is copied: {other:?}"),
@@ -155,7 +155,9 @@ fn tubes_are_paused_and_go_on() {
         Reply::Done { text } => text,
         other => panic!("{other:?}"),
     };
-    assert!(pause("mail.*", 600).starts_with("2 tubes are paused for 600 s. A pattern covers"));
+    assert!(
+        pause("mail.*", 600).starts_with("2 tubes are paused for 600 s, and so is each new tube")
+    );
     let Reply::Tubes(page) = ask(dir, &Request::Tubes(TubesRequest::default())) else {
         panic!("no tubes")
     };

@@ -71,7 +71,7 @@ fn a_job_that_is_buried_during_a_command_is_not_changed_again_by_the_next_leader
     put_all(&mut client, "work", 1200, 3600, "x");
     let step = |change: &JobChange, after| {
         let request =
-            JobChangeRequest { selection: of("work"), change: change.clone(), after, limit: None };
+            JobChangeRequest { after, ..JobChangeRequest::new(of("work"), change.clone()) };
         match ask(&data, &Request::ChangeJobs(request)) {
             Reply::JobsChanged(step) => step,
             other => panic!("{other:?}"),

@@ -69,7 +69,7 @@ fn change(data: &Path, selection: &JobSelection, change: &JobChange) -> u64 {
     let (mut changed, mut after) = (0, None);
     loop {
         let (selection, change) = (selection.clone(), change.clone());
-        let request = JobChangeRequest { selection, change, after, limit: None };
+        let request = JobChangeRequest { after, ..JobChangeRequest::new(selection, change) };
         let step = match ask(data, &Request::ChangeJobs(request)) {
             Reply::JobsChanged(step) => step,
             other => panic!("nothing is changed: {other:?}"),

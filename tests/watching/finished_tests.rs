@@ -175,7 +175,12 @@ fn a_member_that_has_crashed_gets_records_and_graphs_from_the_others() {
 fn times_include_an_outage_and_exclude_only_a_delay_that_has_passed() {
     let mut first = Member::first("");
     let (second, mut third) = (first.invite(""), first.invite(""));
-    for line in ["put early x --delay 1h", "kick early --yes", "put late x", "clear early --yes"] {
+    for line in [
+        "put early x --delay 1h",
+        "kick early --state delayed --yes",
+        "put late x",
+        "clear early --yes",
+    ] {
         second.machine.output(&format!("tube {line}"));
     }
     let job = |member: &Member, tube| {

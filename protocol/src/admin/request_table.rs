@@ -46,7 +46,7 @@ impl Request {
             }
             Self::Put(_) => Properties { is_repeatable: false, ..change(Admin, NO_SECRETS) },
             Self::ChangeJobs(step) | Self::ChangeJobsBy { step, .. } => Properties {
-                is_logged: step.after.is_none(),
+                is_logged: step.after.is_none() || step.is_first,
                 is_repeatable: !matches!(step.change, JobChange::CopyTo(_)),
                 ..change(Admin, NO_SECRETS)
             },
@@ -54,6 +54,7 @@ impl Request {
                 is_logged: matches!(
                     step,
                     StagingRequest::Step { change: StagingChange::Open { .. }, .. }
+                        | StagingRequest::RaiseIds { .. }
                 ),
                 ..change(Admin, NO_SECRETS)
             },

@@ -16,6 +16,9 @@ pub const STAGING_PIECE_BYTES_MAX: usize = 84 << 10;
 /// The most ranges in the progress of a transfer.
 pub const STAGING_RANGES_MAX: usize = 1024;
 
+/// The highest id to which a transfer raises the next one. Ids stay exact in a JSON number.
+pub const RAISED_ID_MAX: u64 = 1 << 52;
+
 /// A request about transfers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
@@ -38,6 +41,13 @@ pub enum StagingRequest {
     Related {
         /// The id and the creation time of the first job, of the last, and of some others.
         sample: Vec<u64>,
+    },
+    /// List the samples of the last imports that have published jobs.
+    Imports,
+    /// Give later jobs no id below `next`. It needs level 7.
+    RaiseIds {
+        /// At most [`RAISED_ID_MAX`].
+        next: u64,
     },
     /// Change a transfer.
     Step {
@@ -136,6 +146,13 @@ pub enum StagingReply {
         /// Their names.
         transfers: Vec<String>,
     },
+    /// The answer to [`StagingRequest::Imports`].
+    Imports {
+        /// Each as in [`StagingRequest::Related`].
+        samples: Vec<Vec<u64>>,
+    },
+    /// The answer to [`StagingRequest::RaiseIds`].
+    Raised,
     /// The step is committed.
     Applied {
         /// Its number.

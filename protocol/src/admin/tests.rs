@@ -37,7 +37,7 @@ fn requests_are_those_that_releases_send() {
         "backed-up": Request::BackedUp { .. } => Request::BackedUp { at_ms: 1_790_000_000_000 },
         "tubes": Request::Tubes(_) => {
             let after = Some("90:mail".into());
-            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, limit: None })
+            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, ..TubesRequest::default() })
         },
         "jobs": Request::Jobs(_) => {
             let after = Some("900:7".into());
@@ -50,6 +50,7 @@ fn requests_are_those_that_releases_send() {
                 selection: selection(),
                 change: JobChange::MoveTo("trash".into()),
                 after: Some("ready:5:7:900:mail".into()),
+                is_first: false,
                 limit: None,
             })
         },
@@ -99,7 +100,7 @@ fn requests_are_those_that_releases_send() {
         "series": Request::Series { .. } => Request::Series { span: Span::Day },
         "clients": Request::Clients { .. } => Request::Clients { after: Some(("app".into(), None)) },
         "change jobs by": Request::ChangeJobsBy { .. } => {
-            let step = JobChangeRequest { selection: JobSelection::default(), change: JobChange::Delete, after: None, limit: None };
+            let step = JobChangeRequest::new(JobSelection::default(), JobChange::Delete);
             Request::ChangeJobsBy { step, operator: "ann".into() }
         },
         "share": Request::Share(_) => Request::Share(ShareRequest::Clients { after: None }),
@@ -174,7 +175,7 @@ fn replies_are_those_that_releases_send() {
         "workers": Reply::Workers(_) => Reply::Workers(workers_page()),
         "jobs changed": Reply::JobsChanged(_) => {
             let next = Some("ready:5:7:900:mail".into());
-            Reply::JobsChanged(JobsChanged { jobs: 10, looked_at: 12, next })
+            Reply::JobsChanged(JobsChanged { jobs: 10, looked_at: 12, next, ..JobsChanged::default() })
         },
         "inserted": Reply::Inserted { .. } => Reply::Inserted { id: 901 },
         "rules": Reply::Rules { .. } => {
@@ -292,6 +293,7 @@ fn selection() -> JobSelection {
         ids: vec![7, 8],
         older_than: Some(60),
         contains: Some("concern".into()),
+        ignores_case: false,
         failed: None,
     }
 }
@@ -337,7 +339,7 @@ fn tubes_page() -> TubesPage {
         rules: Some("mail.*".into()),
         ..TubeStatus::default()
     };
-    TubesPage { tubes: vec![tube], matching: 12, next: Some("0:mail".into()) }
+    TubesPage { tubes: vec![tube], matching: 12, paused: Vec::new(), next: Some("0:mail".into()) }
 }
 
 fn workers_page() -> WorkersPage {
@@ -427,7 +429,12 @@ fn the_longest_replies_fit_into_a_message() {
     let schedule = ScheduleStatus { tube: name.clone(), zone: "x".repeat(64), ..schedule() };
     let replies = [
         Reply::Schedules { schedules: vec![schedule; 256] },
-        Reply::Tubes(TubesPage { tubes: longest(tube), matching: u64::MAX, next: next.clone() }),
+        Reply::Tubes(TubesPage {
+            tubes: longest(tube),
+            matching: u64::MAX,
+            paused: vec!["w".repeat(200); PAUSED_NAMES_MAX],
+            next: next.clone(),
+        }),
         Reply::Jobs(JobsPage { jobs, looked_at: u64::MAX, next }),
         Reply::Job(Box::new(JobDetails { job, holder, is_overdue: true, body })),
     ];

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,9 @@ use crate::tube_pattern::TubePattern;
 
 /// The most tubes, jobs or workers in one reply.
 pub const PAGE_MAX: usize = 100;
+
+/// The most names in [`TubesPage::paused`].
+pub const PAUSED_NAMES_MAX: usize = 10;
 
 /// How much of each body is in a list of jobs, bytes.
 pub const JOB_START_BYTES_MAX: usize = 120;
@@ -28,6 +31,9 @@ pub const JOB_BODY_PIECE_BYTES_MAX: usize = 32 << 10;
 pub struct TubesRequest {
     /// Those that match this pattern; all if it is empty.
     pub pattern: String,
+    /// The pattern also matches names in another case.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_case: bool,
     /// Their order.
     pub sort: TubeSort,
     /// `next` of the page before.
@@ -72,6 +78,9 @@ pub struct TubesPage {
     pub tubes: Vec<TubeStatus>,
     /// How many tubes match in all. Only the first page counts them, the others say 0.
     pub matching: u64,
+    /// Of all that match, the first that are paused, after the paused patterns. Only the first page has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paused: Vec<String>,
     /// For the next page, if there is one.
     pub next: Option<String>,
 }
@@ -214,7 +223,10 @@ pub struct JobSelection {
     pub older_than: Option<u64>,
     /// Their bodies contain this text.
     pub contains: Option<String>,
-    /// They have failed in this way. Of the changes, only [`JobChange::Retry`] accepts it.
+    /// That text may be in another case.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_case: bool,
+    /// They have failed in this way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed: Option<FailedSelection>,
 }
@@ -302,7 +314,7 @@ pub struct BodyMatch {
     pub offset: u64,
     /// The occurrence with its context, at most [`JOB_START_BYTES_MAX`].
     pub excerpt: JobBody,
-    /// The text as the excerpt spells it, if JSON has escaped it there.
+    /// The text as the excerpt spells it, if that is in another case or escaped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub escaped: Option<String>,
 }
@@ -354,97 +366,6 @@ pub struct JobDetails {
     pub is_overdue: bool,
     /// Its body from the offset on, at most [`JOB_BODY_PIECE_BYTES_MAX`].
     pub body: JobBody,
-}
-
-/// What is done with jobs. None of it reserves a job or counts as work.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum JobChange {
-    /// They are deleted.
-    Delete,
-    /// Buried and delayed ones become ready.
-    Kick,
-    /// Ready and delayed ones are buried.
-    Bury,
-    /// They go to this tube, with priority, delay and TTR.
-    MoveTo(String),
-    /// So do copies of them.
-    CopyTo(String),
-    /// Failed ones become ready in their original tubes, with all counters reset.
-    Retry {
-        /// The tube for jobs whose origin is unknown. Without it they are skipped.
-        unknown_to: Option<String>,
-    },
-    /// Reserved ones are taken from their workers, and become ready.
-    Release,
-}
-
-impl JobChange {
-    /// The states of the jobs that it changes.
-    pub fn states(&self) -> &'static [JobState] {
-        use JobState::{Buried, Delayed, Ready, Reserved};
-        match self {
-            Self::Release => &[Reserved],
-            Self::Kick => &[Delayed, Buried],
-            Self::Bury => &[Ready, Delayed],
-            Self::Delete | Self::MoveTo(_) | Self::CopyTo(_) | Self::Retry { .. } => {
-                &[Ready, Delayed, Buried]
-            }
-        }
-    }
-}
-
-/// A change of jobs.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct JobChangeRequest {
-    /// The jobs.
-    pub selection: JobSelection,
-    /// What is done with them.
-    pub change: JobChange,
-    /// `next` of the step before.
-    #[serde(default)]
-    pub after: Option<String>,
-    /// The most jobs in this step, for callers that limit the rate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub limit: Option<NonZeroU32>,
-}
-
-/// What a step of a change has done.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-pub struct JobsChanged {
-    /// How many jobs have changed.
-    pub jobs: u64,
-    /// How many were looked at.
-    pub looked_at: u64,
-    /// For the next step, if there may be more. Jobs that were put since the first step are left alone.
-    pub next: Option<String>,
-}
-
-/// A job that an operator puts.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct PutRequest {
-    /// The tube.
-    pub tube: String,
-    /// The priority.
-    pub priority: u32,
-    /// The delay, seconds.
-    pub delay: u32,
-    /// The time to run, seconds.
-    pub ttr: u32,
-    /// The body.
-    pub body: JobBody,
-    /// This job is deleted in the same step. If it is reserved or gone, nothing is put.
-    #[serde(default)]
-    pub replaces: Option<u64>,
-}
-
-/// A pause of tubes.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub struct PauseRequest {
-    /// The pattern of the tubes; only those that exist.
-    pub tubes: String,
-    /// For how long, seconds; 0 ends a pause.
-    pub seconds: u32,
 }
 
 /// The rules for the tubes that match a pattern.

@@ -71,8 +71,10 @@ pub fn all_of(tubes: &str) -> JobSelection {
 
 /// Runs an idempotent command to its end.
 pub async fn change(cluster: &Cluster, selection: JobSelection, change: JobChange) -> Result<()> {
-    let mut step =
-        JobChangeRequest { selection, change, after: None, limit: NonZeroU32::new(STEP) };
+    let mut step = JobChangeRequest {
+        limit: NonZeroU32::new(STEP),
+        ..JobChangeRequest::new(selection, change)
+    };
     loop {
         match cluster.order_at(&cluster.members(), Request::ChangeJobs(step.clone())).await? {
             Reply::JobsChanged(changed) if changed.next.is_none() => return Ok(()),
@@ -90,7 +92,7 @@ async fn copy(
     jobs: usize,
 ) -> Result<()> {
     let change = JobChange::CopyTo(to.to_owned());
-    let step = JobChangeRequest { selection: all_of(from), change, after: None, limit: None };
+    let step = JobChangeRequest::new(all_of(from), change);
     let reply = cluster.ask(pick(&cluster.members()), Request::ChangeJobs(step)).await;
     let is_complete = matches!(reply, Some(Reply::JobsChanged(it)) if it.next.is_none());
     let keys = ["current-jobs-ready", "current-jobs-buried"];

@@ -27,6 +27,7 @@ pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() ->
     let clear = JobChangeRequest {
         selection: all_of("late"),
         change: JobChange::Delete,
+        is_first: false,
         after: None,
         limit: None,
     };

@@ -18,7 +18,7 @@ use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Re
 const OPEN_NOTE: &str = " (these invitations keep their permissions, and a client that knows one can join again: revoke \
     it to prevent that)";
 
-/// Replace the permissions of a host, an operator or a fleet, without a restart
+/// Change the permissions of a host, an operator or a fleet, without a restart
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// The name of a token in `token list`, or of a fleet
@@ -27,8 +27,13 @@ pub(super) struct Arguments {
 
     /// All permissions that it shall have: put, work, look or manage with tube patterns, or admin. An operator with only
     /// `look` is read-only
-    #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = read_right, num_args = 1..)]
+    #[arg(long, value_name = "PERMISSION=TUBE,..", required_unless_present = "add", value_parser = read_right, num_args = 1..)]
     allow: Vec<String>,
+
+    /// Give it these permissions, and keep those that it has
+    #[arg(long, value_name = "PERMISSION=TUBE,..", conflicts_with_all = ["allow", "all"], value_parser = read_right,
+          num_args = 1..)]
+    add: Vec<String>,
 
     /// Also change the other hosts that were invited as NAME, and their invitation
     #[arg(long)]
@@ -49,7 +54,14 @@ impl Arguments {
         answered(block_on(self.set(&member, connection.json)))
     }
 
-    async fn set(&self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
+    async fn set(mut self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
+        if !self.add.is_empty() {
+            self.allow = std::mem::take(&mut self.add);
+            match self.ask(member, true).await? {
+                Ok(plan) => self.allow.extend(plan.lost),
+                Err(refusal) => return show(&refusal, is_json, shown, &mut stdout()),
+            }
+        }
         // It is easy to mistake --allow for an addition.
         if !self.dry_run
             && !self.yes

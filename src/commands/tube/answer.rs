@@ -53,7 +53,12 @@ impl Answer {
             Self::Change(Outcome::Changed { changed, done }) => {
                 let is_complete = changed.next.is_none();
                 let stopped = if is_complete { "" } else { "stopped; " };
-                let text = format!("{stopped}jobs {done}: {}", changed.jobs);
+                let more = if changed.is_lower_bound {
+                    " or more, because the leader has changed"
+                } else {
+                    ""
+                };
+                let text = format!("{stopped}jobs {done}: {}{more}", changed.jobs);
                 print(&Reply::JobsChanged(changed), is_json, |_| text, out).map(|()| is_complete)
             }
             Self::Change(Outcome::DryRun(count)) => {

@@ -19,6 +19,7 @@ use super::member::Member;
 use super::selection::Choice;
 use crate::commands::values::is_yes;
 use crate::commands::values::read_tube;
+use beanpole_system::clock::since_boot;
 use beanpole_system::progress::say;
 
 /// Jobs are counted up to this number if they have to be looked at one by one.
@@ -130,6 +131,9 @@ pub(super) async fn change(
     change: JobChange,
     Options { is_dry_run, is_confirmed, rate }: Options,
 ) -> Result<Outcome, RequestError> {
+    if change == JobChange::Kick && selection.states.is_empty() && selection.ids.is_empty() {
+        note_delayed_jobs(member, &selection).await;
+    }
     let selection = changeable(selection, &change)?;
     warn_of_failed_jobs(member, &selection, &change).await;
     warn_of_job_id(member, &selection).await;
@@ -146,21 +150,16 @@ pub(super) async fn change(
             ..count
         }));
     }
+    let (mut request, began) = (JobChangeRequest::new(selection, change), since_boot());
+    let mut changed = JobsChanged::default();
     if !is_confirmed {
-        let Count { text: count, by_state, .. } = count(member, &selection, &change).await?;
-        if !stdin().is_terminal() {
-            let reason = format!(
-                "{count} would be {done}{by_state}, but this is not a terminal: pass --yes to confirm"
-            );
-            return Err(RequestError::Refused(reason));
-        }
-        say(&format!("{count} will be {done}{by_state}. Continue? [y/N] "));
-        if !is_yes(&mut stdin().lock()) {
-            return Err(RequestError::Refused("not confirmed: nothing was changed".to_owned()));
-        }
+        let start = member.client.change_start(&request).await?;
+        confirm(count(member, &request.selection, &request.change).await?, &done)?;
+        let Some(start) = start else { return Ok(Outcome::Changed { changed, done }) };
+        request = request.as_of(start);
     }
-    let (mut changed, is_copy) = (JobsChanged::default(), matches!(change, JobChange::CopyTo(_)));
-    let ended = steps(member, selection, change, rate, &mut changed).await;
+    let is_copy = matches!(request.change, JobChange::CopyTo(_));
+    let ended = steps(member, (request, began), rate, &mut changed).await;
     member.progress.end();
     if ended.is_err() && changed.jobs > 0 {
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
@@ -169,6 +168,27 @@ pub(super) async fn change(
         say("warning: a repeated command starts over, and copies these jobs a second time\n");
     }
     ended.map(|()| Outcome::Changed { changed, done })
+}
+
+fn confirm(Count { text: count, by_state, .. }: Count, done: &str) -> Result<(), RequestError> {
+    if !stdin().is_terminal() {
+        return Err(RequestError::Refused(format!(
+            "{count} would be {done}{by_state}, but this is not a terminal: pass --yes to confirm"
+        )));
+    }
+    say(&format!("{count} will be {done}{by_state}. Continue? [y/N] "));
+    match is_yes(&mut stdin().lock()) {
+        true => Ok(()),
+        false => Err(RequestError::Refused("not confirmed: nothing was changed".to_owned())),
+    }
+}
+
+/// A kick of a tube takes only its buried jobs, which would look like a failure if there are just delayed ones.
+async fn note_delayed_jobs(member: &Member, selection: &JobSelection) {
+    let request = TubesRequest { pattern: selection.tubes.clone(), ..TubesRequest::default() };
+    if member.client.tubes(request).await.is_ok_and(|it| it.tubes.iter().any(|it| it.delayed > 0)) {
+        say("note: delayed jobs stay delayed. --state delayed kicks them\n");
+    }
 }
 
 /// A number is a valid name, but without such a tube it was probably meant as the id of a job.
@@ -200,18 +220,18 @@ async fn warn_of_failed_jobs(member: &Member, selection: &JobSelection, change: 
     }
 }
 
-/// Sends steps until there are no more jobs, or somebody stops it: `next` is left then.
+/// Sends steps until there are no more jobs, or somebody stops it: `next` is left then. `began` is the boot time at which
+/// the jobs were selected.
 async fn steps(
     member: &Member,
-    selection: JobSelection,
-    change: JobChange,
+    (mut request, began): (JobChangeRequest, Duration),
     rate: Option<NonZeroU32>,
     changed: &mut JobsChanged,
 ) -> Result<(), RequestError> {
-    let done = done(&change);
+    let (done, older_than) = (done(&request.change), request.selection.older_than);
     let limit =
         rate.map(|rate| NonZeroU32::new(rate.get() / STEPS_PER_SECOND).unwrap_or(NonZeroU32::MIN));
-    let mut request = JobChangeRequest { selection, change, after: None, limit };
+    request.limit = limit;
     let mut interrupt = signal(SignalKind::interrupt()).ok();
     let mut is_stopped = false;
     loop {
@@ -219,6 +239,8 @@ async fn steps(
         let pause = rate
             .zip(limit)
             .map(|(rate, jobs)| sleep(Duration::from_secs(jobs.get().into()) / rate.get()));
+        // A job that has reached the age meanwhile was not selected.
+        request.selection.older_than = older_than.map(|age| age + (since_boot() - began).as_secs());
         let step = tokio::select! {
             step = member.client.change(request.clone()) => step?,
             () = stopped(&mut interrupt, &mut is_stopped) => {
@@ -228,11 +250,10 @@ async fn steps(
         };
         changed.jobs += step.jobs;
         changed.looked_at += step.looked_at;
-        request.after.clone_from(&step.next);
-        changed.next = step.next;
-        if changed.next.is_none() || is_stopped {
-            return Ok(());
-        }
+        changed.is_lower_bound |= step.is_lower_bound;
+        changed.next.clone_from(&step.next);
+        let Some(next) = step.next.filter(|_| !is_stopped) else { return Ok(()) };
+        request.advance(next);
         member.progress.tell(|| format!("jobs {done}: {}", changed.jobs));
         if let Some(pause) = pause.filter(|_| step.jobs > 0) {
             tokio::select! {
@@ -268,7 +289,8 @@ fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelectio
         let state = state_name(*state);
         return Err(RequestError::Refused(format!("{state} jobs cannot be {}", done(change))));
     }
-    let states = if selection.states.is_empty() { possible.to_vec() } else { selection.states };
+    let meant = if selection.ids.is_empty() { change.default_states() } else { possible };
+    let states = if selection.states.is_empty() { meant.to_vec() } else { selection.states };
     Ok(JobSelection { states, ..selection })
 }
 
@@ -278,7 +300,7 @@ async fn count(
     selection: &JobSelection,
     change: &JobChange,
 ) -> Result<Count, RequestError> {
-    let JobSelection { tubes, states, ids, older_than, contains, failed } = selection;
+    let JobSelection { tubes, states, ids, older_than, contains, failed, .. } = selection;
     let is_unfiltered = ids.is_empty() && older_than.is_none() && contains.is_none();
     let skips_unknown = matches!(change, JobChange::Retry { unknown_to: None });
     let mut at_least = "";
@@ -289,6 +311,13 @@ async fn count(
             let found = member.client.first_tubes(request, usize::MAX).await?.tubes;
             by_state =
                 count_by_state(states, |state| found.iter().map(|tube| tube.jobs(&[state])).sum());
+            let reserved: u64 = found.iter().map(|tube| tube.reserved).sum();
+            let takes_returned = matches!(change, JobChange::Delete | JobChange::MoveTo(_))
+                && change.states().iter().all(|it| states.contains(it));
+            if reserved > 0 && takes_returned {
+                by_state +=
+                    &format!(", and any of {reserved} reserved jobs that workers give back");
+            }
             found.iter().map(|tube| tube.jobs(states)).sum()
         }
         Some(failed) if is_unfiltered && states == change.states() => {
@@ -318,7 +347,7 @@ async fn count(
     Ok(Count { jobs: count, is_lower_bound: !at_least.is_empty(), text, by_state })
 }
 
-/// A total alone would hide that `kick`, unlike the command of that name in the protocol, takes delayed jobs along with buried ones.
+/// A total alone would hide that delayed and buried jobs are among them.
 fn count_by_state(states: &[JobState], jobs_in: impl Fn(JobState) -> u64) -> String {
     let counts = states.iter().map(|state| (jobs_in(*state), state_name(*state)));
     let parts: Vec<_> = counts
@@ -372,7 +401,9 @@ mod tests {
             |states: &[JobState]| JobSelection { states: states.to_vec(), ..Default::default() };
         let states = |selection, change| changeable(selection, &change).ok().map(|it| it.states);
         let (ready, buried) = (JobState::Ready, JobState::Buried);
-        assert_eq!(states(of(&[]), JobChange::Kick), Some(vec![JobState::Delayed, buried]));
+        assert_eq!(states(of(&[]), JobChange::Kick), Some(vec![buried]));
+        let named = JobSelection { ids: vec![7], ..of(&[]) };
+        assert_eq!(states(named, JobChange::Kick), Some(vec![JobState::Delayed, buried]));
         assert_eq!(states(of(&[buried]), JobChange::Delete), Some(vec![buried]));
         assert_eq!(states(of(&[buried, ready]), JobChange::Kick), None);
         assert_eq!(states(of(&[JobState::Reserved]), JobChange::Delete), None);

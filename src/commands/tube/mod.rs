@@ -61,7 +61,7 @@ enum Command {
     Workers,
     /// Delete jobs
     Clear(change::Change),
-    /// Make buried and delayed jobs ready
+    /// Make buried jobs ready, or delayed ones with --state delayed
     Kick(change::Change),
     /// Bury ready and delayed jobs
     Bury(change::Change),

@@ -106,7 +106,7 @@ impl Fake {
                 let length = request.limit.map_or(PAGE, |limit| limit.get().min(PAGE));
                 let next = (tubes.len() > length).then(|| tubes[length - 1].name.clone());
                 tubes.truncate(length);
-                Reply::Tubes(TubesPage { tubes, matching: 3, next })
+                Reply::Tubes(TubesPage { tubes, matching: 3, paused: Vec::new(), next })
             }
             Request::Jobs(JobsRequest { selection, after, .. }) => {
                 let (jobs, next) = self.page(&selection, after.as_ref());
@@ -128,7 +128,12 @@ impl Fake {
             Request::ChangeJobs(change) => {
                 let (jobs, next) = self.page(&change.selection, change.after.as_ref());
                 self.changes.lock().push(Request::ChangeJobs(change));
-                Reply::JobsChanged(JobsChanged { jobs: jobs.len() as u64, looked_at: 2, next })
+                Reply::JobsChanged(JobsChanged {
+                    jobs: jobs.len() as u64,
+                    looked_at: 2,
+                    next,
+                    ..JobsChanged::default()
+                })
             }
             change @ Request::ChangeRules(_) => {
                 self.changes.lock().push(change);
@@ -251,6 +256,7 @@ fn changes_go_on_step_by_step_until_no_job_is_left() {
         Request::ChangeJobs(JobChangeRequest {
             change: JobChange::MoveTo(to),
             after,
+            is_first: false,
             selection,
             limit: None,
         }) => {

@@ -7,6 +7,7 @@ use super::selection::{AFTER_HELP, pattern, word};
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{PauseRequest, Reply, Request, TubeSort, TubesRequest};
 use beanpole_protocol::{TubePattern, parse_seconds};
+use beanpole_system::progress::say;
 
 /// List tubes with their jobs by state, their bytes, and how long the next job has waited
 #[derive(Debug, Args)]
@@ -31,7 +32,7 @@ pub(super) struct List {
 /// Pause tubes, so that workers get no jobs from them
 #[derive(Debug, Args)]
 pub(super) struct Pause {
-    /// The tubes; a pattern with `*` pauses only existing ones
+    /// The tubes, including those that are created during the pause
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: TubePattern,
 
@@ -53,6 +54,9 @@ impl List {
         let (pattern, after) = (pattern(self.tubes.as_ref()), self.after.clone());
         let request = TubesRequest { pattern, sort: self.sort, after, ..TubesRequest::default() };
         let page = member.client.first_tubes(request, self.limit).await?;
+        for pattern in page.paused.iter().filter(|it| it.contains('*')) {
+            say(&format!("note: {pattern} is paused, so new tubes that match are paused too\n"));
+        }
         tell_of_more(page.next.as_deref(), self.limit);
         Ok(Reply::Tubes(page))
     }

@@ -64,10 +64,18 @@ impl Administrator for Fake {
 impl Fake {
     /// Ten jobs of 90 in a step.
     fn change(&self, step: JobChangeRequest) -> JobsChanged {
+        if step.after.as_deref() == Some(beanpole_protocol::admin::CHANGE_START) {
+            return JobsChanged { next: Some("0".to_owned()), ..JobsChanged::default() };
+        }
         let done = step.after.as_ref().map_or(0, |after| after.parse().expect("it is ours")) + 10;
         self.changes.lock().push(step);
         let goes_on = done < 90 || self.is_endless.load(Ordering::Relaxed);
-        JobsChanged { jobs: 10, looked_at: 10, next: goes_on.then(|| done.to_string()) }
+        JobsChanged {
+            jobs: 10,
+            looked_at: 10,
+            next: goes_on.then(|| done.to_string()),
+            ..JobsChanged::default()
+        }
     }
 }
 
@@ -92,7 +100,12 @@ fn tubes(request: &TubesRequest) -> TubesPage {
         matching.iter().filter(|number| **number >= after).take(PAGE_MAX).map(|it| tube(*it));
     let tubes: Vec<_> = tubes.collect();
     let next = tubes.last().map(|tube| tube.wait + 1).filter(|_| tubes.len() == PAGE_MAX);
-    TubesPage { tubes, matching: matching.len() as u64, next: next.map(|next| next.to_string()) }
+    TubesPage {
+        tubes,
+        matching: matching.len() as u64,
+        paused: Vec::new(),
+        next: next.map(|next| next.to_string()),
+    }
 }
 
 fn body(id: u64) -> Vec<u8> {

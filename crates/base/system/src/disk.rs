@@ -4,6 +4,8 @@
 //! when a call returns, and on the disk after a sync. The other implementation is `SimDisk` in
 //! `beanpole_testing`, which simulates power failures.
 
+mod small_file;
+
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::num::NonZeroU64;
@@ -22,6 +24,8 @@ use rustix::io::Errno;
 /// locks of a killed process only after it has freed its memory.
 const LOCK_ATTEMPTS: usize = 100;
 const LOCK_RETRY: Duration = Duration::from_millis(20);
+
+pub use self::small_file::{SmallFile, read_small_file, too_large};
 
 /// The alignment of [direct](DiskFile::open_direct) writes, bytes.
 pub const BLOCK_BYTES: usize = 4096;
@@ -275,33 +279,6 @@ pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
-}
-
-/// The contents and the mode of a small file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SmallFile {
-    /// The contents.
-    pub bytes: Vec<u8>,
-    /// Its permission bits.
-    pub mode: u32,
-    /// The id of the user that owns it.
-    pub owner: u32,
-}
-
-/// Reads a file of at most `bytes_max` bytes. Unlike [`Disk::open`], needs no write permission.
-///
-/// # Errors
-/// `FileTooLarge`, or an error of the system.
-pub fn read_small_file(path: &Path, bytes_max: u64) -> io::Result<SmallFile> {
-    let file = File::open(path)?;
-    let metadata = file.metadata()?;
-    // An empty buffer would grow in small steps, with a system call for each.
-    let mut bytes = Vec::with_capacity(4096);
-    file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(ErrorKind::FileTooLarge.into());
-    }
-    Ok(SmallFile { bytes, mode: metadata.mode() & 0o7777, owner: metadata.uid() })
 }
 
 /// Opens an existing file for reading only. Unlike [`Disk::open`], needs no write permission.

@@ -552,9 +552,12 @@ fn has_puts(entry: &Entry) -> bool {
         Part::Ops { ops, .. } => ops.iter().any(is_put),
         Part::Operator { action, .. }
         | Part::OperatorIf { action, .. }
-        | Part::OperatorBy { action, .. } => {
-            !matches!(action, OperatorAction::Delete { .. } | OperatorAction::Pause { .. })
-        }
+        | Part::OperatorBy { action, .. } => !matches!(
+            action,
+            OperatorAction::Delete { .. }
+                | OperatorAction::Pause { .. }
+                | OperatorAction::PauseNew { .. }
+        ),
         _ => false,
     })
 }

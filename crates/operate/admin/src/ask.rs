@@ -117,8 +117,15 @@ pub(super) fn reply_in(line: &[u8], path: PathBuf) -> Result<Reply, AskError> {
 }
 
 /// Whether the member does not know the request. A refusal has only a text, so this and [`is_denied`] must read that.
-pub(super) fn is_unsupported(reply: &Reply) -> bool {
+pub fn is_unsupported(reply: &Reply) -> bool {
     matches!(reply, Reply::Refused { reason, .. } if reason.ends_with(TOO_OLD))
+}
+
+/// Whether a change may have been made although it was refused for this reason. Every release words those in this way.
+pub fn is_uncertain(reason: &str) -> bool {
+    let doubts =
+        ["may or may not", "may still complete", "does not respond", "the leader has changed"];
+    doubts.iter().any(|words| reason.contains(words))
 }
 
 /// Whether the caller lacks the permission for the request. Every release words that in this way.

@@ -9,12 +9,12 @@ use super::ask::{AskError, ask_within, is_unsupported, limit_of};
 use super::finished::stories;
 use super::remote::Remote;
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClientKey, ClientsPage, ClusterStatus, FailedSelection,
-    FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails, JobRequest,
-    JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply,
-    MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest,
-    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series,
-    Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    AccessReply, AccessRequest, CHANGE_START, ClientKey, ClientsPage, ClusterStatus,
+    FailedSelection, FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails,
+    JobRequest, JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
+    MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem,
+    PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange,
+    ScheduleStatus, Series, Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// How every release begins its refusal to show a job that is not in the queue.
@@ -219,6 +219,13 @@ impl<T: Transport> Client<T> {
             Request::ChangeRules(change), Reply::Rules { rules } => rules;
     }
 
+    /// The cursor with which a change is limited to the jobs that its selection has now. Ask for it before you count
+    /// them. `None` if there are certainly none.
+    pub async fn change_start(&self, step: &JobChangeRequest) -> Result<Option<String>, T::Error> {
+        let start = JobChangeRequest { after: Some(CHANGE_START.to_owned()), ..step.clone() };
+        Ok(self.change(start).await?.next)
+    }
+
     /// Whether the member's next answers may lack acknowledged changes. Ask this first: a member that has just been cut
     /// off still calls itself serving, and one that is current afterwards may not have been before.
     pub async fn may_be_stale(&self) -> bool {
@@ -305,6 +312,7 @@ impl<T: Transport> Client<T> {
             let page = self.pooled_tubes(request.clone(), view.clone()).await?;
             all.matching = all.matching.max(page.matching);
             all.tubes.extend(page.tubes);
+            all.paused.extend(page.paused);
             request.after.clone_from(&page.next);
             all.next = page.next;
             if all.next.is_none() || all.tubes.len() >= limit {

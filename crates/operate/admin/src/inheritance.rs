@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use beanpole_protocol::admin::{PatternRules, RulesChange};
-use beanpole_protocol::{OFF, TubePattern, TubeRule, TubeRules, effective_rules, is_off};
+use beanpole_protocol::{
+    OFF, TubePattern, TubeRule, TubeRules, effective_rules, has_rules, is_off,
+};
 use serde::Serialize;
 
 /// Rules of which a pattern can have only one.
@@ -28,7 +30,8 @@ pub struct SourcedRule {
 pub fn effective(all: &[PatternRules], tubes: &str) -> Vec<SourcedRule> {
     let book: Vec<_> = all.iter().filter_map(parsed).collect();
     let book = book.iter().map(|(pattern, rules)| (pattern, rules));
-    let matching = book.clone().filter(|(pattern, _)| pattern.matches(tubes));
+    let has_rules = has_rules(tubes, inherits(all));
+    let matching = book.clone().filter(|(pattern, _)| has_rules && pattern.matches(tubes));
     let rules = effective_rules(matching, book, inherits(all));
     let sourced = rules.into_iter().map(|it| SourcedRule {
         key: it.rule.key(),

@@ -222,13 +222,30 @@ fn check_client(client: &DeclaredClient, earlier: &Declaration) -> Result<(), &'
     }
 }
 
+/// The value of a rule as `tube set` takes it. A list of times is a list in TOML too.
+fn rule_text(key: &str, value: &Value) -> Result<String, String> {
+    let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let is_body = canonical_rule(key, "").is_ok_and(|(key, _)| key == "schedule_body");
+    match value {
+        Value::Table(_) | Value::Array(_) if is_body => Err(format!(
+            "`{key}` must be a string: put the body in single quotes, as in {key} = '{{\"report\": 1}}'"
+        )),
+        Value::Table(_) => Err(format!(
+            "`{key}` is a table, not a rule. If it is part of a tube's name, put that name in quotes, as in \
+             [tubes.'mail.{key}']"
+        )),
+        Value::Array(items) => Ok(Vec::from_iter(items.iter().map(plain)).join(",")),
+        value => Ok(plain(value)),
+    }
+}
+
 fn tube_rules(typed: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, String> {
     let mut rules = BTreeMap::new();
     for (key, value) in typed {
         if ["form", "recover"].contains(&key.as_str()) {
             return Err(format!("`{key}` belongs at the top of the file, above all tables"));
         }
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let text = rule_text(key, value)?;
         let (key, value) = canonical_rule(key, &text).map_err(|error| error.to_string())?;
         if !value.is_empty() {
             rules.insert(key.to_owned(), value);
@@ -261,6 +278,20 @@ mod tests {
         assert_eq!(read.peers, ["queue-1:11390", "10.0.0.2:12390", "[::1]:11390", "[::2]:12390"]);
         assert_eq!((&*read.clients[0].name, &*read.clients[0].allow), ("declared.backup", "admin"));
         assert_eq!(read.tubes["mail.*"]["max_failures"], "3");
+    }
+
+    #[test]
+    fn a_rule_is_read_as_people_write_toml_or_the_message_says_how() {
+        let with = |table: &str| declared(&format!("peers = ['a']\nsecret_file = 's'\n{table}"));
+        let list = with("[tubes.mail]\nbackoff = ['10s', 60]").unwrap();
+        assert_eq!(list.tubes["mail"]["backoff"], "10s,1m");
+        for (table, words) in [
+            ("[tubes.mail]\nschedule_body = {report = 1}", "must be a string"),
+            ("[tubes.mail]\nschedule_body = ['a', 'b']", "must be a string"),
+            ("[tubes.mail.high]\nmax_jobs = 1", "put that name in quotes"),
+        ] {
+            assert!(with(table).unwrap_err().contains(words), "{table}");
+        }
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl OpenDir {
                 count => bytes.extend_from_slice(&piece[..count]),
             }
         }
-        Err(io::ErrorKind::FileTooLarge.into())
+        Err(beanpole_system::disk::too_large(bytes_max as u64))
     }
 
     /// Replaces a file atomically and durably. Only its owner can read it, unless `prepare` changes the draft.

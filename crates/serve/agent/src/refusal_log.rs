@@ -50,8 +50,9 @@ impl RefusalLog {
                 target: "beanpole",
                 suppressed,
                 "`{word}` was refused, because the token {name} lacks the permission {missing}. To add it, run \
-                 \"beanpole token set {} --allow ..\" on a member, with all permissions that the token needs",
-                shell::word(&name)
+                 \"beanpole token set {} --add {words}\" on a member",
+                shell::word(&name),
+                words = shell::word(missing)
             ),
             None => tracing::warn!(
                 target: "beanpole",

@@ -9,10 +9,19 @@ use beanpole_protocol::{TubeName, TubePattern, parse_seconds};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fields(Vec<(String, String)>);
 
-/// A field cannot be used. The text is for its author.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct BadField(pub(super) String);
+/// A field cannot be used.
+#[derive(Clone, Debug)]
+pub(super) struct BadField {
+    pub(super) name: String,
+    /// For its author.
+    pub(super) text: String,
+}
+
+impl BadField {
+    pub(super) fn new(name: &str, text: impl Into<String>) -> Self {
+        Self { name: name.to_owned(), text: text.into() }
+    }
+}
 
 impl Fields {
     /// Reads what a browser sends. Bytes that are no text are replaced.
@@ -43,6 +52,11 @@ impl Fields {
         &self.0
     }
 
+    /// Those that a page has to give back to repeat this form, without the ones that it adds itself.
+    pub(super) fn without(&self, names: &[&str]) -> Vec<(String, String)> {
+        self.0.iter().filter(|(name, _)| !names.contains(&name.as_str())).cloned().collect()
+    }
+
     /// The values of all fields with this name.
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
@@ -67,7 +81,10 @@ impl Fields {
     pub(super) fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, BadField> {
         let Some(text) = self.filled(name) else { return Ok(None) };
         let number = text.parse().map_err(|_| {
-            BadField(format!("Invalid {name} `{text}`: expected a whole number in range."))
+            BadField::new(
+                name,
+                format!("Invalid {name} `{text}`: expected a whole number in range."),
+            )
         });
         number.map(Some)
     }
@@ -75,22 +92,25 @@ impl Fields {
     /// A duration in seconds, if there is one. `label` is the field's name on the page.
     pub(super) fn seconds(&self, name: &str, label: &str) -> Result<Option<u32>, BadField> {
         let Some(text) = self.filled(name) else { return Ok(None) };
-        let invalid = |error| BadField(format!("Invalid value `{text}` for \"{label}\": {error}."));
+        let invalid = |error| {
+            BadField::new(name, format!("Invalid value `{text}` for \"{label}\": {error}."))
+        };
         parse_seconds(&text).map(Some).map_err(invalid)
     }
 
-    /// The id of a job.
-    pub(super) fn id(&self) -> Result<u64, BadField> {
-        self.number("id")?.ok_or_else(|| BadField("The `id` parameter is missing.".to_owned()))
+    /// The number of a job or of an operation.
+    pub(super) fn id(&self, name: &str) -> Result<u64, BadField> {
+        let missing = || BadField::new(name, format!("The `{name}` parameter is missing."));
+        self.number(name)?.ok_or_else(missing)
     }
 
     /// The ids of the selected jobs.
     pub(super) fn jobs(&self) -> Result<Vec<u64>, BadField> {
         let ids = self.all("job").map(str::parse).collect::<Result<Vec<u64>, _>>();
-        let ids = ids.map_err(|_| BadField("Invalid job ID: expected a number.".to_owned()))?;
+        let ids = ids.map_err(|_| BadField::new("job", "Invalid job ID: expected a number."))?;
         match ids.len() {
             0..=PAGE_MAX => Ok(ids),
-            _ => Err(BadField(format!("Too many jobs: select at most {PAGE_MAX}."))),
+            _ => Err(BadField::new("job", format!("Too many jobs: select at most {PAGE_MAX}."))),
         }
     }
 
@@ -98,7 +118,8 @@ impl Fields {
     pub(super) fn tube(&self, name: &str) -> Result<String, BadField> {
         let text = self.text(name);
         let tube = TubeName::new(text.as_bytes());
-        tube.map(String::from).map_err(|error| BadField(format!("Cannot use `{text}`: {error}.")))
+        tube.map(String::from)
+            .map_err(|error| BadField::new(name, format!("Cannot use `{text}`: {error}.")))
     }
 
     /// A pattern of tubes; all if there is none.
@@ -107,7 +128,8 @@ impl Fields {
         if text.is_empty() {
             return Ok(String::new());
         }
-        let pattern = TubePattern::new(text).map_err(|error| BadField(format!("{error}.")))?;
+        let pattern =
+            TubePattern::new(text).map_err(|error| BadField::new(name, format!("{error}.")))?;
         Ok(pattern.as_str().to_owned())
     }
 
@@ -118,7 +140,10 @@ impl Fields {
             choices.iter().find(|(word, _)| text.is_empty() || word.eq_ignore_ascii_case(text));
         chosen.map(|(_, value)| *value).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-            BadField(format!("Invalid {name} `{text}`: expected one of {}.", words.join(", ")))
+            BadField::new(
+                name,
+                format!("Invalid {name} `{text}`: expected one of {}.", words.join(", ")),
+            )
         })
     }
 }
@@ -133,7 +158,7 @@ mod tests {
             Fields::read(b"job=1&job=2&tube=a%2Bb&to=a+b&id=+7+&n=x&text=%ff%3C&&p=m.*&empty");
         assert_eq!(fields.all("job").collect::<Vec<_>>(), ["1", "2"]);
         assert_eq!(fields.tube("tube").expect("a name"), "a+b");
-        assert_eq!(fields.id().expect("a number"), 7);
+        assert_eq!(fields.id("id").expect("a number"), 7);
         assert_eq!(fields.raw("text"), "\u{fffd}<");
         assert_eq!(fields.pattern("p").expect("a pattern"), "m.*");
         assert_eq!(fields.pattern("empty").expect("all"), "");

@@ -2,8 +2,13 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
+
+use super::member::Trouble;
+use super::undo::Moves;
+use beanpole_protocol::admin::JobsChanged;
 
 /// How many actions are remembered.
 const ACTIONS_MAX: usize = 100;
@@ -27,8 +32,10 @@ pub(super) struct Action {
     pub(super) expected: u64,
     pub(super) progress: Progress,
     pub(super) is_stopping: bool,
-    /// A page on which it can be taken back, and what that would do.
-    pub(super) undo: Vec<(String, String)>,
+    /// The leader has changed during a step, so there may be more than `jobs`.
+    pub(super) is_lower_bound: bool,
+    /// The jobs that it has moved, if it can be undone.
+    pub(super) moves: Option<Arc<Moves>>,
     /// The page from which it was begun.
     pub(super) back: String,
 }
@@ -38,7 +45,7 @@ pub(super) enum Progress {
     Running,
     Done,
     Stopped,
-    Failed(String),
+    Failed(Trouble),
 }
 
 /// Too many actions are under way.
@@ -71,9 +78,10 @@ impl Journal {
     }
 
     /// Adds jobs that were changed. Returns whether the action goes on.
-    pub(super) fn advance(&self, number: u64, jobs: u64) -> bool {
+    pub(super) fn advance(&self, number: u64, changed: &JobsChanged) -> bool {
         let of = |action: &mut Action| {
-            action.jobs += jobs;
+            action.jobs += changed.jobs;
+            action.is_lower_bound |= changed.is_lower_bound;
             !action.is_stopping
         };
         self.with(number, of).unwrap_or(false)
@@ -85,9 +93,9 @@ impl Journal {
     }
 
     /// Notes how an action has ended.
-    pub(super) fn end(&self, number: u64, progress: Progress) {
+    pub(super) fn end(&self, number: u64, progress: Progress, moves: Option<Moves>) {
         self.with(number, |action| {
-            action.progress = progress;
+            (action.progress, action.moves) = (progress, moves.map(Arc::new));
             action.log();
         });
     }
@@ -134,7 +142,8 @@ mod tests {
             expected: 5,
             progress,
             is_stopping: false,
-            undo: Vec::new(),
+            is_lower_bound: false,
+            moves: None,
             back: String::new(),
         }
     }
@@ -150,12 +159,12 @@ mod tests {
             journal.begin(action(Progress::Done)).expect("it does not run");
         }
         assert_eq!(journal.latest().len(), ACTIONS_MAX);
-        assert!(journal.advance(1, 7));
+        assert!(journal.advance(1, &JobsChanged { jobs: 7, ..JobsChanged::default() }));
         assert_eq!(journal.find(1).expect("it runs").jobs, 7);
         journal.stop(1);
-        assert!(!journal.advance(1, 1));
+        assert!(!journal.advance(1, &JobsChanged::default()));
         assert!(journal.begin(action(Progress::Running)).is_err(), "its last step is under way");
-        journal.end(1, Progress::Stopped);
+        journal.end(1, Progress::Stopped, None);
         assert!(journal.begin(action(Progress::Running)).is_ok());
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
 //! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in
-//! `pages`. `guard` and `sessions` say who may look and act, after a login by `password` or `link`. `change` makes changes
-//! of many jobs, `journal` remembers who made them, and `tube_histories` has the figures for the plots of tubes.
+//! `pages`. `guard` and `sessions` say who may look and act, after a login by `password` or `link`. `submissions` sees to it
+//! that a form acts once. `change` makes changes of many jobs, `undo` takes them back, `journal` remembers who made them, and `tube_histories` has the figures for the plots of tubes.
 //! Members keep those of the overview.
 //!
 //! `beanpole console` serves the same pages on an operator's machine. There `cluster` sends the requests to a remote
@@ -15,6 +15,7 @@ mod body;
 mod change;
 mod cluster;
 mod cookies;
+mod failure;
 mod fields;
 mod guard;
 mod journal;
@@ -28,8 +29,10 @@ mod sessions;
 mod site;
 mod source;
 mod state;
+mod submissions;
 mod trash;
 mod tube_histories;
+mod undo;
 mod words;
 
 pub use guard::{Peer, names_foreign_host};

@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use beanpole_admin::{Refused, RequestError, Transport};
+use beanpole_admin::{Refused, RequestError, Transport, is_uncertain};
 use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, Reply, Request};
 
 /// How long a page waits for an answer.
@@ -24,7 +24,7 @@ pub(super) enum Trouble {
     /// It reads its log, waits to become a member, or ends.
     #[error("The server is starting or shutting down.")]
     Absent,
-    #[error("The server did not respond in time. The request may still take effect.")]
+    #[error("The server did not respond in time.")]
     Late,
     #[error("The server is busy with earlier requests.")]
     Busy,
@@ -34,6 +34,17 @@ pub(super) enum Trouble {
     /// The reason is the server's.
     #[error("{0}")]
     Refused(String),
+}
+
+impl Trouble {
+    /// Whether the request may have taken effect.
+    pub(super) fn is_uncertain(&self) -> bool {
+        match self {
+            Self::Absent | Self::Busy => false,
+            Self::Late | Self::Unreachable(_) => true,
+            Self::Refused(reason) => is_uncertain(reason),
+        }
+    }
 }
 
 impl From<Refused> for Trouble {
@@ -96,6 +107,6 @@ impl InProcess {
         });
         let answer = timeout(limit, &mut answering).await;
         answering.abort();
-        answer.map_err(|_| Trouble::Late)?.map_err(|_| Trouble::Absent)
+        answer.map_err(|_| Trouble::Late)?.map_err(|_| Trouble::Late)
     }
 }

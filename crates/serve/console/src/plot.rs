@@ -130,7 +130,7 @@ fn plots(samples: &[Sample], span: Span) -> Vec<Plot> {
             (rate, round_up),
         ),
         plot("Ready jobs", &[("ready", |it| it.ready)], (count, round_up)),
-        plot("Longest wait", &[("wait", |it| it.wait)], (time, time_up)),
+        plot("Longest wait of a next job", &[("wait", |it| it.wait)], (time, time_up)),
     ]
 }
 

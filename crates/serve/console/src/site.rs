@@ -16,10 +16,10 @@ use super::cookies::Cookies;
 use super::fields::Fields;
 use super::guard::{Peer, Source, form_source};
 use super::member::Trouble;
-use super::pages::failure::Failure;
+use super::pages::failure::{Failure, Objection};
 use super::pages::{
-    act, cluster, failed, files, finished, job, log, login, overview, pause, put, rules, schedules,
-    search, tube, tubes,
+    act, cluster, failed, files, finished, job, log, login, operation, overview, pause, put, rules,
+    schedules, search, tube, tubes,
 };
 use super::reply::{Answer, refusal, see_other};
 use super::sessions::{SESSION_LIMIT, Session};
@@ -34,8 +34,14 @@ const CONFIRMATION_LIMIT: Duration = Duration::from_millis(1500);
 const FORM_BYTES_MAX: usize = 64 << 10;
 const BODY_FORM_BYTES_MAX: usize = 4 << 20;
 
+/// The longest form whose values are kept for somebody who is not logged in, bytes. It fits a job of the default limit.
+const KEPT_FORM_BYTES_MAX: usize = 256 << 10;
+
 /// How long a page may take: less than the port allows for a request.
 const PAGE_LIMIT: Duration = Duration::from_secs(4);
+
+/// How long it may then take to show a refused form again.
+const AGAIN_LIMIT: Duration = Duration::from_millis(800);
 
 const CROSS_ORIGIN: &str =
     "cross-origin request denied: submit the form from the address where you logged in";
@@ -119,7 +125,11 @@ async fn take_form(
         };
     }
     let Some(session) = session(console, peer, cookies) else {
-        return refusal("your session has expired: log in and submit the form again");
+        return match read(body, KEPT_FORM_BYTES_MAX).await {
+            _ if path == "/logout" => refusal("your session has ended already"),
+            Some(fields) => login::keep_form(path, &fields, console.has_link()),
+            None => refusal("your session has ended: log in and submit the form again"),
+        };
     };
     if proxy_origin.is_some() && proxy_origin != session.proxy_origin.as_deref() {
         return refusal(CROSS_ORIGIN);
@@ -134,16 +144,32 @@ async fn take_form(
     };
     let length_max = if has_body { BODY_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
     let Some(fields) = read(body, length_max).await else {
-        return refusal("the form is too large or incomplete");
+        let most = words::bytes(length_max);
+        return refusal(&format!("the form is incomplete, or larger than the limit of {most}"));
     };
-    if !session.has_made(fields.raw("token")) {
-        return refusal("invalid CSRF token: go back, reload the page, and submit the form again");
+    let is_of_session = session.has_made(fields.raw("token"));
+    let visit = Arc::new(Visit { fields, ..Visit::new(console, head, session, from) });
+    let outcome = match path {
+        _ if !is_of_session => Err(of_earlier_session(&visit)),
+        "/logout" => return login::end(sessions, cookies),
+        _ if !visit.may_act() => return read_only(&visit).answer(&visit),
+        _ => console.submissions.once(path, &visit.fields, change(Arc::clone(&visit))).await,
+    };
+    match outcome {
+        Ok(answer) => answer,
+        Err(failure) => again(&visit, failure).await,
     }
-    if path == "/logout" {
-        return login::end(sessions, cookies);
-    }
-    let visit = Visit { fields, ..Visit::new(console, head, session, from) };
-    change(&visit, path).await
+}
+
+/// The form may as well come from another site, so it changes nothing.
+fn of_earlier_session(visit: &Visit) -> Failure {
+    let doubt = match visit.console.submissions.may_have_acted(visit.path(), &visit.fields) {
+        true => " It may have been carried out before, so check that first.",
+        false => "",
+    };
+    Failure::Forbidden(format!(
+        "This form is from an earlier session, so nothing was changed now. Send it again to carry it out.{doubt}"
+    ))
 }
 
 /// Finds a page. What it shows changes nothing.
@@ -171,33 +197,51 @@ async fn show(visit: &Visit) -> Answer {
             "/act" | "/pause" | "/put" | "/change" | "/retry" if !visit.may_act() => {
                 Err(read_only(visit))
             }
-            "/act" => act::ask(visit).await,
-            "/retry" => failed::ask(visit).await,
-            "/change" => act::show(visit),
-            "/pause" => pause::ask(visit).await,
+            "/act" => act::ask(visit, Objection::default()).await,
+            "/retry" => failed::ask(visit, Objection::default()).await,
+            "/change" => operation::show(visit),
+            "/pause" => pause::ask(visit, Objection::default()).await,
             "/put" => put::ask(visit).await,
             _ => Err(Failure::Missing("This page does not exist.".to_owned())),
         }
     };
-    in_time(visit, page).await
+    in_time(page).await.unwrap_or_else(|failure| failure.answer(visit))
 }
 
 /// Does what a form says.
-async fn change(visit: &Visit, path: &str) -> Answer {
+async fn change(visit: Arc<Visit>) -> Result<Answer, Failure> {
+    let visit = &visit;
     let page = async {
-        match path {
-            _ if !visit.may_act() => Err(read_only(visit)),
+        match visit.path() {
             "/act" => act::begin(visit).await,
             "/retry" => failed::retry(visit).await,
             "/run" => schedules::run_now(visit).await,
-            "/stop" => act::stop(visit),
+            "/stop" => operation::stop(visit),
             "/pause" => pause::set(visit).await,
             "/put" => put::set(visit).await,
             "/rules" => rules::set(visit).await,
             _ => Err(Failure::Missing("This page does not exist.".to_owned())),
         }
     };
-    in_time(visit, page).await
+    in_time(page).await
+}
+
+/// Shows a refused form again, with its values. If there is no such page, it only says why.
+async fn again(visit: &Visit, failure: Failure) -> Answer {
+    let objection = failure.clone().into();
+    let page = async {
+        match visit.path() {
+            _ if !visit.may_act() => Err(read_only(visit)),
+            "/act" => act::ask(visit, objection).await,
+            "/retry" => failed::ask(visit, objection).await,
+            "/pause" => pause::ask(visit, objection).await,
+            "/put" => put::again(visit, objection).await,
+            "/rules" => rules::again(visit, objection),
+            _ => Err(failure.clone()),
+        }
+    };
+    let page = timeout(AGAIN_LIMIT, page).await;
+    page.ok().and_then(Result::ok).unwrap_or_else(|| failure.of_form().answer(visit))
 }
 
 fn read_only(visit: &Visit) -> Failure {
@@ -211,9 +255,8 @@ fn read_only(visit: &Visit) -> Failure {
     })
 }
 
-async fn in_time(visit: &Visit, page: impl Future<Output = Result<Answer, Failure>>) -> Answer {
-    let page = timeout(PAGE_LIMIT, page).await.unwrap_or(Err(Failure::Trouble(Trouble::Late)));
-    page.unwrap_or_else(|failure| failure.answer(visit))
+async fn in_time(page: impl Future<Output = Result<Answer, Failure>>) -> Result<Answer, Failure> {
+    timeout(PAGE_LIMIT, page).await.unwrap_or(Err(Failure::Trouble(Trouble::Late)))
 }
 
 fn session(console: &Console, peer: Peer, cookies: &Cookies<'_>) -> Option<Session> {

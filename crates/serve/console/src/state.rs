@@ -19,6 +19,7 @@ use super::member::{InProcess, Member};
 use super::password::Password;
 use super::sessions::{Session, Sessions};
 use super::source::Source;
+use super::submissions::Submissions;
 use super::tube_histories::TubeHistories;
 use beanpole_admin::{Client, Remote, RequestError};
 use beanpole_metrics::Board;
@@ -51,6 +52,7 @@ pub struct Console {
     /// `None` if there is a password.
     pub(super) link: Option<Link>,
     pub(super) journal: Journal,
+    pub(super) submissions: Submissions,
     /// What the member has last reported for each span.
     series: Mutex<[Series; Span::ALL.len()]>,
     pub(super) tube_histories: Mutex<TubeHistories>,
@@ -108,6 +110,7 @@ impl Console {
             sessions: Sessions::new(None),
             link: None,
             journal: Journal::default(),
+            submissions: Submissions::new(),
             series: Mutex::default(),
             tube_histories: Mutex::default(),
             pages: Semaphore::new(PAGES_MAX),
@@ -248,7 +251,8 @@ impl Visit {
             expected: 0,
             progress: Progress::Done,
             is_stopping: false,
-            undo: Vec::new(),
+            is_lower_bound: false,
+            moves: None,
             back: "/".to_owned(),
         }
     }

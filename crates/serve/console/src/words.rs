@@ -54,6 +54,12 @@ pub(super) fn many(number: impl Number, one: &str) -> String {
     format!("{} {one}{end}", count(number))
 }
 
+/// The text as the beginning of a sentence. Its first letter is ASCII.
+pub(super) fn capital(text: &str) -> String {
+    let (first, rest) = text.split_at(text.len().min(1));
+    format!("{}{rest}", first.to_uppercase())
+}
+
 /// [`table::span`] for templates.
 pub(super) fn time(seconds: impl Number) -> String {
     table::span(seconds.whole())
@@ -95,6 +101,15 @@ pub(super) fn state(state: JobState) -> &'static str {
     }
 }
 
+/// The parts of a message, and whether backticks enclose them. A text with a stray backtick stays as it is.
+pub(super) fn parts(text: impl AsRef<str>) -> Vec<(bool, String)> {
+    let text = text.as_ref();
+    match text.matches('`').count().is_multiple_of(2) {
+        true => [false, true].into_iter().cycle().zip(text.split('`').map(str::to_owned)).collect(),
+        false => vec![(false, text.to_owned())],
+    }
+}
+
 /// The address of a page. Pairs without a value are left out.
 pub(super) fn link<'a>(path: &str, pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let mut query = Serializer::new(String::new());
@@ -108,6 +123,11 @@ pub(super) fn link<'a>(path: &str, pairs: impl IntoIterator<Item = (&'a str, &'a
 /// The page of a tube.
 pub(super) fn tube_link(name: &str) -> String {
     link("/tube", [("name", name)])
+}
+
+/// The page of a tube, or the list of all that match a pattern.
+pub(super) fn tubes_link(pattern: &str) -> String {
+    if pattern.contains('*') { link("/tubes", [("pattern", pattern)]) } else { tube_link(pattern) }
 }
 
 /// The finished jobs of a tube.

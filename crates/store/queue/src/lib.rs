@@ -63,7 +63,7 @@ pub use read::tables::table_bytes_max;
 pub use read::walk::{JobWalk, Take, WalkError};
 pub use rebuild::backup::Backup;
 pub use rebuild::founding::{
-    FoundingJob, FoundingNumbers, FoundingPlace, founding_records, import_records, transfer_record,
+    FoundingJob, FoundingNumbers, FoundingPlace, founding_records, import_records,
 };
 pub use rebuild::remains::{Doubts, Remains};
 pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
@@ -71,5 +71,6 @@ pub use state::validation::{Item, RestoreError};
 pub use state::work::{HANDED_OUT_BYTES_MAX, WORK_QUOTA_JOBS};
 pub use state::{
     Body, ColdBody, ColdInMemory, ColdJobs, Deletion, Failure, FailureCause, FailureEvent, Fate,
-    Job, JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue, RULE_PATTERNS_MAX, Record, Shelf,
+    Job, JobTime, KEPT_OUTCOMES_MAX, Order, PAUSED_PATTERNS_MAX, PatternPauses, Place, Queue,
+    RULE_PATTERNS_MAX, Record, Shelf,
 };

@@ -230,6 +230,14 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
         ("operator puts", put(None)),
         ("operator retries", OperatorAction::Retry { jobs: jobs(), unknown_to: Some(tube()) }),
         ("operator replaces", put(Some(JobId(300)))),
+        (
+            "operator pauses new tubes",
+            OperatorAction::PauseNew {
+                pattern: beanpole_protocol::TubePattern::new("m*").unwrap(),
+                seconds: 3600,
+            },
+        ),
+        ("operator raises ids", OperatorAction::RaiseIds { next: JobId(300) }),
         ("operator pauses", OperatorAction::Pause { tubes: vec![tube()], seconds: 3600 }),
     ]
     .map(|(name, action)| (name, batch(vec![Part::Operator { number: 1 << 40, action }])))

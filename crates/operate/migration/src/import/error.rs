@@ -5,13 +5,8 @@ use std::path::PathBuf;
 
 use crate::binlog::LogError;
 use crate::transfer::TransferError;
-use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
-use beanpole_client::{ClientError, OptionsError};
 use beanpole_datadir::OpenError;
 use beanpole_wal::error::StorageError;
-
-/// The name of the journal. It is in the working directory, because that of beanstalkd is only read.
-pub(super) const JOURNAL: &str = "beanpole-import";
 
 /// Why an import has failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,36 +41,6 @@ pub enum ImportError {
         /// The error.
         source: io::Error,
     },
-    /// The running server cannot be used.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// The running server refused a command: its reply, which may be followed by the tube.
-    #[error("the server answered {0}. {advice}, then repeat the command within ten minutes, in this directory", advice = advice(.0))]
-    Refused(String),
-    /// The running server has the staged jobs of an interrupted move, which puts could bring again.
-    #[error(
-        "the server answered {INTERRUPTED_MOVE}. {INTERRUPTED_MOVE_ADVICE}, then repeat the command within ten minutes, in \
-         this directory"
-    )]
-    InterruptedMove,
-    /// A job is longer than the running server accepts.
-    #[error(
-        "a job exceeds the server's size limit: restart it with a larger -z, and repeat the command in this directory"
-    )]
-    TooBig,
-    /// The runtime cannot be started.
-    #[error("cannot start the runtime")]
-    Runtime(#[source] io::Error),
-    /// The journal cannot be read or written.
-    #[error("cannot read or write the progress file {JOURNAL} in the working directory")]
-    Journal(#[source] io::Error),
-    /// The journal is that of another import.
-    #[error(
-        "the file {JOURNAL} in the working directory belongs to an import with another server or binlog: \
-         remove it, or use another directory. The import then starts from the first job, so a target that was recovered \
-         or restored gets the jobs that it has kept a second time"
-    )]
-    OtherJournal,
     /// The binlog has changed since an earlier import.
     #[error(
         "nothing was imported: this binlog resembles one that was imported before, wholly or in part. If it is from \
@@ -96,18 +61,11 @@ pub enum ImportError {
          beanstalkd on the binlog, without workers, and delete them there. To import them again, pass --allow-duplicates"
     )]
     DeliveredByMove(String),
-    /// The working directory has the progress of an import of this binlog through that client address.
+    /// The caller may not stage jobs.
     #[error(
-        "nothing was imported: the file beanpole-import records an earlier import of this binlog to {0}, whose jobs would \
-         arrive twice. Continue it with --to {0}. If that was another queue, or no job has arrived, remove the file"
+        "nothing was imported: --to needs the permission admin. Run the command on a member, or as an administrator"
     )]
-    BegunAtAddress(String),
-    /// The server at this address cannot be the target of an import.
-    #[error(
-        "nothing was imported: {0} is an agent or a beanstalkd, or it requires a token. Run the command on a member or an \
-         administrator's host, with --to but no address, or give it the client address of a beanpole server"
-    )]
-    NoImportTarget(String),
+    NoAdministrator,
     /// The staged transfer has failed.
     #[error(transparent)]
     Transfer(#[from] TransferError),
@@ -123,27 +81,8 @@ impl ImportError {
     }
 }
 
-impl From<OptionsError> for ImportError {
-    fn from(error: OptionsError) -> Self {
-        Self::Client(error.into())
-    }
-}
-
 impl From<StorageError> for ImportError {
     fn from(error: StorageError) -> Self {
         Self::Store(error.into())
-    }
-}
-
-/// What the operator can do about a refusal.
-fn advice(reply: &str) -> &'static str {
-    match reply.split(' ').next() {
-        Some("UNKNOWN_COMMAND" | "NOT_FOUND") => {
-            "Grant the permission `put` and, for buried jobs, `work`"
-        }
-        Some("OUT_OF_MEMORY") => {
-            "Raise the tube's max_jobs or max_reserved, or free memory or disk space"
-        }
-        _ => "Check its log",
     }
 }

@@ -1,17 +1,13 @@
 //! `beanpole import`: makes a data directory with the jobs of a beanstalkd that is stopped, or puts them into a
 //! queue that runs.
 //!
-//! The log is read four times: `binlog` finds out which jobs are left, `summary` counts them, because
-//! the first record of a checkpoint has the numbers, some are marked for `move` to recognize, and `jobs` turns them into
-//! the records of a queue.
-//! A running queue gets them `staged`, or else as puts (`server`), of which a `journal` keeps count.
-//! `skipped` keeps what is damaged.
+//! The log is read three times: `binlog` finds out which jobs are left, `summary` counts them, because
+//! the first record of a checkpoint has the numbers, and `jobs` turns them into the records of a queue.
+//! A running queue gets them `staged`. `skipped` keeps what is damaged.
 
 mod error;
 mod jobs;
-mod journal;
 mod progress;
-mod server;
 mod skipped;
 mod staged;
 mod summary;
@@ -33,12 +29,9 @@ use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_wal::founding::Founding;
 
 pub use self::error::ImportError;
-use self::journal::Journal;
 use self::progress::Progress;
 use self::summary::Summary;
-use crate::transfer::{
-    Control, NEW_IDS, Report, Target, TransferError, announce_at_least_once, imported, warn,
-};
+use crate::transfer::{Control, Report, Target, TransferError};
 use beanpole_admin::plain::ClientPorts;
 
 /// It is printed before the first job is sent, because it also applies to an import that is interrupted.
@@ -51,16 +44,14 @@ pub struct Order<'a> {
     pub from: &'a Path,
     /// The data directory to create.
     pub data_dir: Option<&'a Path>,
-    /// The running queue that gets the jobs, if there is no such directory.
-    pub to: Option<ClientPorts>,
+    /// The running queue that gets the jobs if there is no such directory, and one of its members.
+    pub to: Option<(ClientPorts, AtMember)>,
     /// Only report what the binlog contains.
     pub is_dry_run: bool,
     /// Import the rest if records are damaged.
     pub skips_damaged: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
-    /// A member of the running queue. With it, jobs are imported exactly once if the caller is an administrator.
-    pub member: Option<&'a AtMember>,
     /// Import a binlog although an earlier import or move may have brought some of its jobs.
     pub allows_duplicates: bool,
     /// The largest body that any server accepts, bytes.
@@ -104,7 +95,7 @@ impl Order<'_> {
             skipped::keep(disk.as_ref(), dir, &survey.damage)?;
         }
         let Some(target) = target else {
-            return self.send((&log, &survey, &summary), &clock, &progress, out);
+            return self.send((&log, &survey, &summary), &clock, out);
         };
         progress.begin("importing");
         let dir = target.path().display().to_string();
@@ -120,43 +111,19 @@ impl Order<'_> {
     /// Imports into a running queue.
     fn send(
         &self,
-        binlog @ (log, survey, summary): (&Log, &Survey, &Summary),
+        binlog @ (_, survey, summary): (&Log, &Survey, &Summary),
         clock: &Arc<dyn Clock>,
-        progress: &Progress,
         out: &mut dyn Write,
     ) -> Result<(), ImportError> {
-        let ports = self.to.as_ref().expect("the command line has a directory or a queue");
+        let (ports, member) =
+            self.to.as_ref().expect("the command line has a directory or a queue");
         let is_stopped = AtomicBool::new(false);
         let control = Control::new(&is_stopped);
+        let target = Target::find(Some(member), &control)?.ok_or(ImportError::NoAdministrator)?;
         if !self.is_json {
-            writeln!(out, "{NEW_IDS}\n{NO_RESTART}").map_err(ImportError::Print)?;
+            let new_ids = Report::new_ids(target.raises_ids()?);
+            writeln!(out, "{new_ids}\n{NO_RESTART}").map_err(ImportError::Print)?;
         }
-        let has_journal = Journal::exists(&ports.name, log, survey);
-        // The target does not know how far an import has come that began by puts.
-        let is_resumed = self.member.is_some() && has_journal;
-        let Some(target) = Target::find(self.member.filter(|_| !is_resumed), &control)? else {
-            server::require_sessions(ports)?;
-            match is_resumed {
-                true => warn(
-                    "this continues the at-least-once import whose progress is in the file beanpole-import",
-                ),
-                false => announce_at_least_once(
-                    self.member.is_some(),
-                    &Journal::how_to_repeat(has_journal),
-                    self.is_json,
-                    out,
-                )
-                .map_err(ImportError::Print)?,
-            }
-            progress.begin("importing");
-            let count = server::put(ports, log, survey, summary, self.allows_duplicates, clock)?;
-            progress.end();
-            return self.print(
-                out,
-                &summary.json(survey, Some(count)),
-                &result_line(count, survey.jobs() - count),
-            );
-        };
         let (source, mut report) = (self.from.display().to_string(), Report::new("imported"));
         let earlier = staged::import(
             &target,
@@ -168,7 +135,8 @@ impl Order<'_> {
         )?;
         let mut result = summary.json(survey, Some(report.total()));
         let table = report.summary(&summary.counts(), ports, &mut result);
-        self.print(out, &result, &(table + &result_line(report.total(), earlier)))?;
+        let text = format!("{table}put {} jobs; {earlier} were already imported", report.total());
+        self.print(out, &result, &text)?;
         if earlier + report.total() < survey.jobs() {
             Err(TransferError::Incomplete.into())
         } else {
@@ -185,10 +153,6 @@ impl Order<'_> {
         if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
             .map_err(ImportError::Print)
     }
-}
-
-fn result_line(imported: u64, earlier: u64) -> String {
-    format!("put {imported} jobs; {earlier} were already imported")
 }
 
 fn write_store(
@@ -217,6 +181,5 @@ fn write_store(
     head.extend(
         import_records(summary.transfer_name(), summary.sample(), survey.jobs(), now).map(Ok),
     );
-    head.push(Ok(imported::founding_record(staged::marks(log, survey, summary)?, now)));
     found(target, clock, codec::bytes(&anchor).into(), head.into_iter().chain(records))
 }

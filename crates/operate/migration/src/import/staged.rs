@@ -3,16 +3,14 @@
 //! The jobs are numbered tube by tube, in the order in which beanstalkd would deliver or kick them. The step that publishes
 //! a batch also stores the numbers that have arrived, so a repetition needs nothing but the binlog.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
 
 use super::error::ImportError;
 use super::jobs::delay_of;
-use super::journal::Journal;
 use super::summary::Summary;
 use crate::binlog::{Job, Log, State, Survey};
-use crate::transfer::imported::{self, MARKS_MAX, Mark};
 use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
 use crate::transfer::{self, BATCH_BYTES_MAX, Report, Target, Transfer, TransferError, listed};
 use beanpole_protocol::TubeName;
@@ -40,11 +38,10 @@ pub(super) fn import(
         .done
         .iter()
         .for_each(|(first, end)| _ = earlier.insert_range(*first..survey.jobs().min(*end)));
-    // Before any job is staged, because `move --resume` can publish it. A complete import by 0.5.0 has left no marks.
-    imported::record(target, &marks(log, survey, summary)?)?;
     if earlier.len() == survey.jobs() {
         return Ok(earlier.len());
     }
+    target.raise_ids_above(survey.greatest_id)?;
     Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
     report.expect(survey.jobs() - earlier.len());
     let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
@@ -77,13 +74,8 @@ fn require_no_other_import(
     sample: &[u64],
 ) -> Result<(), ImportError> {
     let related = target.related(sample)?;
-    if !related.is_empty() && !related.iter().any(|it| it == name) {
-        return Err(ImportError::Changed);
-    }
-    match Journal::address_of(name, &target.cluster_id()?) {
-        Some(address) => Err(ImportError::BegunAtAddress(address)),
-        None => Ok(()),
-    }
+    let is_changed = !related.is_empty() && !related.iter().any(|it| it == name);
+    if is_changed { Err(ImportError::Changed) } else { Ok(()) }
 }
 
 /// Fails if the binlog has [unconfirmed] jobs. Skipping them could lose a job, because another server can have one with the
@@ -108,41 +100,6 @@ fn require_no_move(target: &Target<'_>, log: &Log, survey: &Survey) -> Result<()
         return Err(ImportError::DeliveredByMove(listed(published_ids)));
     }
     Ok(())
-}
-
-/// Marks a sample of all jobs, and the job of each tube and state that a worker would get last, because only a few may be left.
-pub(super) fn marks(
-    log: &Log,
-    survey: &Survey,
-    summary: &Summary,
-) -> Result<Vec<Mark>, ImportError> {
-    let sampled = BTreeSet::from_iter(summary.sampled_ids().take(MARKS_MAX / 2));
-    let (mut marks, mut lines) = (BTreeSet::new(), BTreeMap::new());
-    for job in log.jobs(survey, true) {
-        let job = job?;
-        let mark = (job.facts.id, fingerprint_of(&job));
-        marks.extend(sampled.contains(&job.facts.id).then_some(mark));
-        for (state, rank) in places_of(&job) {
-            let line = (job.tube.clone(), state);
-            if let Some(last) = lines.get_mut(&line) {
-                *last = (rank, mark).max(*last);
-            } else if lines.len() < MARKS_MAX / 2 {
-                lines.insert(line, (rank, mark));
-            }
-        }
-    }
-    marks.extend(lines.into_values().map(|(_, mark)| mark));
-    Ok(Vec::from_iter(marks))
-}
-
-/// The states in which a job waits or will wait by itself, and its rank there. Jobs of equal rank leave in the order of their ids.
-fn places_of(job: &Job) -> Vec<(transfer::State, u64)> {
-    let ready = (transfer::State::Ready, job.facts.priority.into());
-    match state_of(job) {
-        transfer::State::Ready => vec![ready],
-        transfer::State::Delayed => vec![(transfer::State::Delayed, job.facts.deadline), ready],
-        transfer::State::Buried => vec![(transfer::State::Buried, job.order)],
-    }
 }
 
 fn fingerprint_of(job: &Job) -> u64 {

@@ -33,7 +33,7 @@ pub(super) struct Summary {
 pub(super) struct Tally {
     ready: u64,
     delayed: u64,
-    pub(super) buried: u64,
+    buried: u64,
     /// When the oldest was put, since 1970, nanoseconds.
     oldest: Option<u64>,
 }
@@ -89,11 +89,6 @@ impl Summary {
             .copied()
             .take(STAGING_ITEMS_MAX)
             .collect()
-    }
-
-    /// The ids of the jobs in [`Self::sample`].
-    pub(super) fn sampled_ids(&self) -> impl Iterator<Item = u64> {
-        self.sample().into_iter().step_by(2)
     }
 
     pub(super) fn counts(&self) -> Counts {

@@ -65,6 +65,12 @@ pub enum MoveError {
          {0}. Repeat the command to finish the transfer"
     )]
     Held(String),
+    /// So many jobs are still at the source after the last pass.
+    #[error(
+        "jobs that are still at the source, because workers hold them or they have just arrived: {0}. Do not stop the \
+         source. Repeat the command when its clients have stopped, or pass --follow"
+    )]
+    Left(u64),
     /// `--resume` lacks `--from`, but the source answers at this address.
     #[error(
         "a server is still running at the address of this transfer's source, and may have its jobs. Repeat the command \
@@ -141,6 +147,9 @@ fn advice(command: CommandName, reply: &str) -> &'static str {
             | CommandName::PeekBuried,
             "INTERNAL_ERROR",
         ) => "Resolve the unreadable job that the status of the source names",
+        (CommandName::PauseTube, _) => {
+            "Allow `manage` at the target, so that the pause can be kept, or end the pause at the source"
+        }
         (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
         (_, "KEY_IN_USE") => {
             "An earlier attempt may have put this job into another tube. Delete that copy, wait ten minutes"

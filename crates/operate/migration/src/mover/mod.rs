@@ -6,8 +6,9 @@
 mod backoff;
 mod ends;
 mod error;
+mod imported;
 mod oversized;
-pub(crate) mod probe;
+mod probe;
 mod reserving;
 mod scan;
 mod server;
@@ -15,6 +16,7 @@ mod source;
 mod staged;
 mod without_source;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -25,13 +27,14 @@ use tokio::sync::watch;
 use self::backoff::Backoff;
 use self::ends::Ends;
 pub use self::error::MoveError;
+use self::imported::Imports;
 use self::oversized::SizeCheck;
+use self::server::Server;
 use self::source::Census;
 use self::staged::Staged;
-use self::staged::recognition::require_not_imported;
 pub use self::without_source::finish_without_source;
 use crate::transfer::{
-    Control, NEW_IDS, Patience, Report, Routes, Target, TransferError, announce_at_least_once, warn,
+    Control, Patience, Report, Routes, Target, TransferError, announce_at_least_once, warn,
 };
 use beanpole_admin::AtMember;
 use beanpole_admin::plain::ClientPorts;
@@ -94,7 +97,8 @@ impl Order<'_> {
                 .map_err(MoveError::Print)?;
         }
         if !self.is_json {
-            writeln!(out, "{NEW_IDS}").map_err(MoveError::Print)?;
+            let raises_ids = target.as_ref().map_or(Ok(false), Target::raises_ids)?;
+            writeln!(out, "{}", Report::new_ids(raises_ids)).map_err(MoveError::Print)?;
         }
         ends.from.warn_of_unknown_tubes(self.tubes)?;
         if self.is_dry_run {
@@ -112,9 +116,13 @@ impl Order<'_> {
             report: Report::new("moved"),
             outage: None,
             has_broken_batch: false,
+            paused: BTreeSet::new(),
         };
-        run.move_through_outages(out)?;
-        run.staged.iter().try_for_each(Staged::finish)
+        let left = run.move_through_outages(out)?;
+        run.staged.iter().try_for_each(Staged::finish)?;
+        // A script may stop the source next.
+        let is_incomplete = left > 0 && !self.follows && !control.is_stopped();
+        if is_incomplete { Err(MoveError::Left(left)) } else { Ok(()) }
     }
 
     /// Counts the jobs that the target would accept, and finds those that are too big for it.
@@ -126,9 +134,9 @@ impl Order<'_> {
     ) -> Result<(), MoveError> {
         let Census { counts, reserved, paused } = from.census(self.tubes)?;
         let tubes = from.tubes(self.tubes)?;
-        Report::new("moved").paused(&paused);
+        Report::paused(&paused);
         if let Some(target) = target {
-            require_not_imported(from, target)?;
+            Imports::check(from, target)?;
             let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
             used.dedup();
             target.transfers()?.iter().for_each(|transfer| warn(&transfer.to_string()));
@@ -171,10 +179,13 @@ struct Run<'a> {
     /// A move by puts has failed with jobs in transit. Each further attempt could duplicate them, and counts as a reservation, so
     /// even `--follow` does not wait that out.
     has_broken_batch: bool,
+    /// The tubes whose pause at the source was passed on to the target.
+    paused: BTreeSet<TubeName>,
 }
 
 impl Run<'_> {
-    fn move_through_outages(&mut self, out: &mut dyn Write) -> Result<(), MoveError> {
+    /// Returns the number of jobs that are left at the source.
+    fn move_through_outages(&mut self, out: &mut dyn Write) -> Result<u64, MoveError> {
         loop {
             let before = self.report.total();
             let connected = if self.outage.is_some() { self.reconnect() } else { Ok(()) };
@@ -189,7 +200,7 @@ impl Run<'_> {
                     self.outage = Some(Patience::new(self.control));
                 }
                 (Err(error), _) => self.wait_out(error)?,
-                (Ok(()), _) => return Ok(()),
+                (Ok(left), _) => return Ok(left),
             }
         }
     }
@@ -236,7 +247,8 @@ impl Run<'_> {
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile.
     fn move_all(&mut self) -> Result<(), MoveError> {
-        let Self { order, control, ends, staged, report, outage, has_broken_batch } = self;
+        let Self { order, control, ends, staged, report, outage, has_broken_batch, paused: known } =
+            self;
         let Ends { from, to, .. } = ends;
         match staged {
             Some(staged) => staged.resume((from, report), order.tubes, order.resumes)?,
@@ -254,7 +266,7 @@ impl Run<'_> {
             let (began, before) = (since_boot(), report.total());
             let Census { counts, paused, .. } = from.census(order.tubes)?;
             let pause = backoff.pause_after(since_boot().saturating_sub(began));
-            report.paused(&paused);
+            pass_on_pauses(paused, known, to, staged.as_ref().map(|it| it.target))?;
             report.expect(counts.values().sum());
             let (may_find_more, busy) = match staged {
                 Some(staged) => (staged.pass(from, report, &counts)?, None),
@@ -275,7 +287,7 @@ impl Run<'_> {
         }
     }
 
-    fn sum_up(&mut self, out: &mut dyn Write) -> Result<(), MoveError> {
+    fn sum_up(&mut self, out: &mut dyn Write) -> Result<u64, MoveError> {
         if self.order.tubes.is_empty() && !self.control.is_stopped() {
             self.ends.from.warn_of_hidden_jobs()?;
         }
@@ -291,6 +303,28 @@ impl Run<'_> {
         let text = format!(
             "{table}Moved: {jobs}. Not moved, because workers have reserved them: {reserved}.{others}\n"
         );
-        self.order.print(out, &result, &text)
+        self.order.print(out, &result, &text)?;
+        Ok(reserved + left.values().sum::<u64>())
     }
+}
+
+/// Pauses the tubes at the target that the source has paused since the last call. `known` has those of that call.
+fn pass_on_pauses(
+    mut paused: BTreeMap<TubeName, u64>,
+    known: &mut BTreeSet<TubeName>,
+    to: &mut Server,
+    target: Option<&Target<'_>>,
+) -> Result<(), MoveError> {
+    known.retain(|tube| paused.contains_key(tube));
+    paused.retain(|tube, _| !known.contains(tube));
+    Report::paused(&paused);
+    for (tube, seconds) in paused {
+        let seconds = u32::try_from(seconds + 1).unwrap_or(u32::MAX);
+        match target {
+            Some(target) => target.pause(&tube, seconds)?,
+            None => to.pause(&tube, seconds)?,
+        }
+        known.insert(tube);
+    }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Probes for the permission `work`, which `move` and `import` need to bury a job at the target.
+//! Probes for the permission `work`, which `move` needs to bury a job at the target.
 //!
 //! `watch` reveals it, except for `default`. For that tube, a client puts a [`job`] and tries to delete it.
 
@@ -13,17 +13,17 @@ const TTR: u32 = 60;
 
 /// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
 /// Any permission allows it.
-pub(crate) fn declaration() -> [Command; 2] {
+pub(super) fn declaration() -> [Command; 2] {
     [Command::Watch(marker()), Command::Ignore(TubeName::default_tube())]
 }
 
 /// The tube that a mover watches.
-pub(crate) fn marker() -> TubeName {
+pub(super) fn marker() -> TubeName {
     TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash")
 }
 
 /// Whether every worker may watch this tube, even without permission for its jobs.
-pub(crate) fn is_always_watchable(tube: &TubeName) -> bool {
+pub(super) fn is_always_watchable(tube: &TubeName) -> bool {
     tube.as_str() == "default"
 }
 
@@ -34,11 +34,11 @@ pub(super) fn tube() -> TubeName {
 }
 
 /// An empty job whose delay never ends.
-pub(crate) fn job() -> Command {
+pub(super) fn job() -> Command {
     Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: TTR, body: Bytes::new() }
 }
 
 /// Tells the operator of a [`job`] that could not be deleted.
-pub(crate) fn leftover(tube: &TubeName, id: u64) -> String {
+pub(super) fn leftover(tube: &TubeName, id: u64) -> String {
     format!("tube {tube}; delete the empty probe job {id}")
 }

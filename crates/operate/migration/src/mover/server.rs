@@ -83,6 +83,21 @@ impl Server {
         }
     }
 
+    /// Pauses a tube, unless it is paused for longer already. An unused tube would be dropped with its pause, so the
+    /// connection watches it from now on.
+    pub(super) fn pause(&mut self, tube: &TubeName, delay: u32) -> Result<(), MoveError> {
+        self.ask(&Command::Watch(tube.clone()))?;
+        let stats = self.permitted_fields(&Command::StatsTube(tube.clone()))?;
+        if stats.is_some_and(|it| it.number("pause-time-left") >= delay.into()) {
+            return Ok(());
+        }
+        let pause = Command::PauseTube { tube: tube.clone(), delay };
+        match self.ask(&pause)? {
+            Reply::Paused => Ok(()),
+            reply => Err(self.refused_in(tube, &pause, &reply)),
+        }
+    }
+
     /// Sends the [declaration](probe::declaration).
     pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
         let commands = probe::declaration();

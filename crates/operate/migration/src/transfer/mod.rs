@@ -1,9 +1,8 @@
 //! What `move` and `import --to` share: the `target` at which they stage and publish jobs, their `patience` with an outage,
-//! and their `report`. The `watchdog` tells of stalls. `unconfirmed` and `imported` keep one method from repeating the work
+//! and their `report`. The `watchdog` tells of stalls. `unconfirmed` keeps one method from repeating the work
 //! of another.
 
 mod error;
-pub(crate) mod imported;
 mod patience;
 mod report;
 mod target;
@@ -14,7 +13,7 @@ pub use self::error::TransferError;
 pub use self::patience::Routes;
 pub(crate) use self::patience::{Control, Patience};
 pub(crate) use self::report::{
-    Counts, NEW_IDS, REMINDER_INTERVAL, Report, State, announce_at_least_once, listed, warn,
+    Counts, REMINDER_INTERVAL, Report, State, announce_at_least_once, listed, warn,
 };
 pub(crate) use self::target::{BATCH_BYTES_MAX, Target, Transfer};
 pub(crate) use self::watchdog::Watchdog;

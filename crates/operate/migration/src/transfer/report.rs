@@ -15,10 +15,6 @@ use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::{SystemClock, since_boot};
 use beanpole_system::progress::{Progress, say};
 
-/// What every transfer into a running queue says first.
-pub(crate) const NEW_IDS: &str = "Jobs get new ids, and their ages and counters are reset.\n\
-     An id that an application has saved can name another job afterwards. Only `beanpole import --data-dir` keeps ids.";
-
 /// A warning whose cause lasts is repeated after this time.
 pub(crate) const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -54,8 +50,6 @@ pub(crate) struct Report {
     refused: RoaringTreemap,
     /// The tubes whose remaining jobs were reported recently, with the boot time of that.
     blocked: BTreeMap<TubeName, Duration>,
-    /// The tubes whose current pause was reported.
-    paused: BTreeSet<TubeName>,
     may_run_twice: Vec<u64>,
 }
 
@@ -98,8 +92,22 @@ impl State {
 impl Report {
     pub(crate) fn new(verb: &'static str) -> Self {
         let progress = Progress::new(Arc::new(SystemClock::new(None)));
-        let (arrived, total, outlook, refused, blocked, paused, may_run_twice) = Default::default();
-        Self { verb, progress, arrived, total, outlook, refused, blocked, paused, may_run_twice }
+        let (arrived, total, outlook, refused, blocked, may_run_twice) = Default::default();
+        Self { verb, progress, arrived, total, outlook, refused, blocked, may_run_twice }
+    }
+
+    /// What every transfer into a running queue says first.
+    pub(crate) fn new_ids(are_raised: bool) -> &'static str {
+        match are_raised {
+            true => {
+                "Jobs get new ids above those of the source, and their ages and counters are reset.\n\
+                An id that an application has saved finds no job afterwards, unless the target had issued that id too."
+            }
+            false => {
+                "Jobs get new ids, and their ages and counters are reset.\n\
+                An id that an application has saved can name another job afterwards. Only `beanpole import --data-dir` keeps ids."
+            }
+        }
     }
 
     /// How many jobs have arrived.
@@ -174,17 +182,14 @@ impl Report {
         is_due
     }
 
-    /// Takes all paused tubes of the source, with the seconds that are left, and names the new ones.
-    pub(crate) fn paused(&mut self, tubes: &BTreeMap<TubeName, u64>) {
-        let new = Vec::from_iter(tubes.iter().filter(|(tube, _)| !self.paused.contains(*tube)));
-        if let Some((first, seconds)) = new.first() {
+    /// Names tubes that are paused at the source.
+    pub(crate) fn paused(tubes: &BTreeMap<TubeName, u64>) {
+        if !tubes.is_empty() {
             warn(&format!(
-                "these tubes are paused at the source: {}. A pause is not moved, so workers of the target get their jobs at \
-                 once, unless you pause them there too, for example with `beanpole tube pause '{first}' --for {seconds}s`",
-                some_of(&Vec::from_iter(new.iter().map(|(tube, _)| tube.to_string())))
+                "these tubes are paused at the source, so a move pauses them at the target for the same time: {}",
+                some_of(&Vec::from_iter(tubes.keys().map(ToString::to_string)))
             ));
         }
-        self.paused = tubes.keys().cloned().collect();
     }
 
     /// Names the jobs of an interrupted batch that a worker may have finished at the source.
@@ -222,8 +227,7 @@ impl Report {
         let names = some_of(tubes);
         warn(&format!(
             "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
-             Invite an agent with it, or run `beanpole token set NAME --allow 'work={first}' ..` with all other permissions \
-             that the agent has now, because the command replaces them"
+             Invite an agent with it, or run `beanpole token set NAME --add 'work={first}'`"
         ));
     }
 

@@ -1,6 +1,6 @@
 //! Stages and publishes jobs through an operator's requests. Each request is repeated until the cluster answers it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,14 @@ use tokio::runtime::Runtime;
 
 use super::error::TransferError;
 use super::patience::{Control, Patience};
-use beanpole_admin::{AtMember, Route, is_denied};
+use beanpole_admin::{AtMember, Route, is_denied, is_unsupported};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{
-    JobBody, MESSAGE_BYTES_MAX, Reply, Request, STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX,
-    STAGING_RANGES_MAX, StagingChange, StagingJob, StagingRefusal, StagingReply, StagingRequest,
-    TransferStatus,
+    ClusterStatus, JobBody, MESSAGE_BYTES_MAX, PauseRequest, RAISED_ID_MAX, Reply, Request,
+    STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
+    StagingRefusal, StagingReply, StagingRequest, TransferStatus, TubesPage, TubesRequest,
 };
+use beanpole_queue::Level;
 use beanpole_system::{random, task};
 
 /// A batch ends when its bodies have this many bytes.
@@ -28,6 +29,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 const REQUEST_BYTES: usize = 1024;
 const JOB_BYTES: usize = 224;
 
+/// The target's ids begin at a multiple of this, and at least this far above the source's, whose clients may go on putting.
+const ID_GAP: u64 = 100_000_000;
+
 const UNEXPECTED: &str = "unexpected response";
 
 /// A cluster that can stage jobs.
@@ -37,6 +41,8 @@ pub(crate) struct Target<'a> {
     rerouted: RefCell<Option<Arc<AtMember>>>,
     runtime: Runtime,
     control: &'a Control<'a>,
+    /// The ids of the source up to which the target issues none any more.
+    raised_above: Cell<u64>,
 }
 
 /// A transfer that this command has opened.
@@ -61,18 +67,69 @@ impl<'a> Target<'a> {
         let Some(member) = member else { return Ok(None) };
         let runtime =
             task::runtime().map_err(|error| TransferError::Unreachable(error.to_string()))?;
-        let target = Self { member, rerouted: RefCell::default(), runtime, control };
+        let target = Self {
+            member,
+            rerouted: RefCell::default(),
+            runtime,
+            control,
+            raised_above: Cell::default(),
+        };
         let reply = target.ask_patiently(&Request::Staging(StagingRequest::List))?;
         Ok((!matches!(reply, Reply::Refused { .. })).then_some(target))
     }
 
     /// The id of the cluster. A restore or a recovery changes it.
     pub(crate) fn cluster_id(&self) -> Result<String, TransferError> {
+        Ok(self.status()?.cluster)
+    }
+
+    fn status(&self) -> Result<ClusterStatus, TransferError> {
         match self.ask_patiently(&Request::Status)? {
-            Reply::Status(status) => Ok(status.cluster),
+            Reply::Status(status) => Ok(status),
             Reply::Refused { reason, .. } => Err(TransferError::Refused(reason)),
             _ => Err(TransferError::Refused(UNEXPECTED.to_owned())),
         }
+    }
+
+    /// Whether [`Self::raise_ids_above`] has an effect.
+    pub(crate) fn raises_ids(&self) -> Result<bool, TransferError> {
+        Ok(self.status()?.level >= Some(Level::RAISED_IDS.0))
+    }
+
+    /// Keeps the target from issuing `id` or a lower one, so that an id which an application has saved names no other job.
+    pub(crate) fn raise_ids_above(&self, id: u64) -> Result<(), TransferError> {
+        if id > self.raised_above.get() {
+            let above = id.min(RAISED_ID_MAX).next_multiple_of(ID_GAP);
+            if self.raises_ids()? {
+                self.ask(StagingRequest::RaiseIds { next: above + ID_GAP })?;
+            }
+            self.raised_above.set(above.max(id));
+        }
+        Ok(())
+    }
+
+    /// Pauses a tube, unless it is paused for longer already.
+    pub(crate) fn pause(&self, tube: &TubeName, seconds: u32) -> Result<(), TransferError> {
+        let look =
+            Request::Tubes(TubesRequest { pattern: tube.to_string(), ..TubesRequest::default() });
+        let is_paused = |page: &TubesPage| page.tubes.iter().any(|it| it.pause >= seconds.into());
+        if matches!(self.ask_patiently(&look)?, Reply::Tubes(page) if is_paused(&page)) {
+            return Ok(());
+        }
+        match self
+            .ask_patiently(&Request::Pause(PauseRequest { tubes: tube.to_string(), seconds }))?
+        {
+            Reply::Refused { reason, .. } => Err(TransferError::Refused(reason)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The samples of the last imports. A member of 0.6.0 has none to tell.
+    pub(crate) fn imports(&self) -> Result<Vec<Vec<u64>>, TransferError> {
+        Ok(match self.ask_patiently(&Request::Staging(StagingRequest::Imports))? {
+            Reply::Staging(StagingReply::Imports { samples }) => samples,
+            _ => Vec::new(),
+        })
     }
 
     /// The transfers that have staged jobs.
@@ -166,7 +223,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The reply is a refusal only if the caller may not send the request.
+    /// The reply is a refusal only if the caller may not send the request, or the member does not know it.
     fn ask_patiently(&self, request: &Request) -> Result<Reply, TransferError> {
         let mut patience = Patience::new(self.control);
         loop {
@@ -178,7 +235,7 @@ impl<'a> Target<'a> {
                 .watchdog
                 .wait_for("the target", || task::block_on(&self.runtime, asking));
             let (why, error): (_, fn(_) -> _) = match answer {
-                Ok(Ok(reply)) if is_denied(&reply) => return Ok(reply),
+                Ok(Ok(reply)) if is_denied(&reply) || is_unsupported(&reply) => return Ok(reply),
                 Ok(Ok(Reply::Refused { reason, .. })) => (reason, TransferError::Refused),
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(error)) => (error.to_string(), TransferError::Unreachable),
@@ -261,12 +318,6 @@ impl Transfer<'_> {
         }
         let discard = std::mem::take(&mut self.unstaged);
         self.step(StagingChange::Publish { publish: ids.to_vec(), discard, done }).map(drop)
-    }
-
-    /// Stores `done` in place of the progress so far.
-    pub(super) fn replace_progress(&mut self, done: Vec<(u64, u64)>) -> Result<(), TransferError> {
-        self.step(StagingChange::Publish { publish: Vec::new(), discard: Vec::new(), done })
-            .map(drop)
     }
 
     /// Fails if another command has opened the transfer. The request has the number of the last step, so the target takes

@@ -22,8 +22,8 @@ pub enum BenchError {
     Refused(&'static str, String),
     /// A permission is missing.
     #[error(
-        "the permissions put={0} and work={0} are needed. Run \"beanpole token set NAME --allow ..\" on a member, with these \
-         and all that the agent has now, or choose a permitted tube with --tube"
+        "the permissions put={0} and work={0} are needed. Run \"beanpole token set NAME --add 'put={0}' 'work={0}'\" on a \
+         member, or choose a permitted tube with --tube"
     )]
     Forbidden(TubeName),
     /// The server does not accept bodies of this size.

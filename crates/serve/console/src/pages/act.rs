@@ -1,26 +1,25 @@
-//! Changes of jobs: the question before one, and its progress.
+//! Changes of jobs: which jobs are meant, and the question before a change.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
-use hyper::StatusCode;
-use tokio::time::timeout;
 
 use super::failed_filter::Filter;
-use super::failure::Failure;
+use super::failure::{Failure, Objection};
 use super::frame::Frame;
-use super::tube::{STATES, chosen_state};
+use super::operation;
+use super::tube::chosen_state;
 use crate::body;
-use crate::change::{Group, Verb, carry_out};
-use crate::journal::{Action, Progress};
+use crate::change::{Group, Verb};
+use crate::journal::Action;
 use crate::member::Trouble;
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::is_trash;
+use crate::undo::{Moves, UNDONE_JOBS_MAX};
 use crate::words;
 use beanpole_protocol::admin::{
-    JobChangeRequest, JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX,
+    JobChange, JobChangeRequest, JobSelection, JobSort, JobState, JobStatus, JobsRequest, PAGE_MAX,
 };
 
 const VERBS: [(&str, Verb); 7] = [
@@ -32,9 +31,6 @@ const VERBS: [(&str, Verb); 7] = [
     ("delete", Verb::Delete),
     ("purge", Verb::Purge),
 ];
-
-/// A change that is made within this time has no page of its own progress.
-const SHORT: Duration = Duration::from_secs(1);
 
 /// What is asked before a change.
 #[derive(Template)]
@@ -52,31 +48,36 @@ struct Question {
     preconditions: Vec<String>,
     jobs: Vec<JobStatus>,
     count: u64,
+    /// See [`operation::moment`].
+    as_of: String,
     back: String,
-}
-
-/// How far a change has come.
-#[derive(Template)]
-#[template(path = "change.html")]
-struct Change {
-    frame: Frame,
-    action: Action,
+    objection: Objection,
 }
 
 /// Which jobs are meant.
 struct Choice {
     verb: Verb,
     word: &'static str,
+    scope: Scope,
     groups: Vec<Group>,
-    /// Those that were chosen one by one.
-    jobs: Vec<JobStatus>,
     /// The page from which they were chosen.
     back: String,
 }
 
+enum Scope {
+    /// Those that were chosen one by one.
+    Jobs(Vec<JobStatus>),
+    /// Those of a tube.
+    Tube,
+    /// A group of failed jobs, and whether its count is only an upper bound.
+    Failed(Filter, bool),
+    /// Those that an earlier action has moved.
+    Undo(Arc<Moves>),
+}
+
 impl Question {
     fn title(&self) -> String {
-        capital(&self.what)
+        words::capital(&self.what)
     }
 
     /// The question for the same jobs without the trash.
@@ -87,31 +88,29 @@ impl Question {
 
     /// What is on the button.
     fn answer(&self) -> String {
-        capital(self.verb)
+        words::capital(self.verb)
     }
-}
-
-impl Change {
-    fn title(&self) -> String {
-        capital(&self.action.what)
-    }
-}
-
-fn capital(text: &str) -> String {
-    let (first, rest) = text.split_at(text.len().min(1));
-    format!("{}{rest}", first.to_uppercase())
 }
 
 impl Choice {
+    /// The groups of a tube and of failed jobs are not counted yet.
     async fn read(visit: &Visit) -> Result<Self, Failure> {
         let fields = &visit.fields;
         let verb = fields.choice("do", &VERBS)?;
         let word = VERBS.iter().find(|(_, own)| *own == verb).map_or("", |(word, _)| word);
+        let one = |selection| vec![Group { selection, count: 0 }];
+        if fields.filled("undo").is_some() {
+            let Action { moves, back, .. } = operation::action(visit, "undo")?;
+            let moves = moves.ok_or_else(|| Failure::Bad("This cannot be undone.".to_owned()))?;
+            let (verb, word, scope) = (Verb::Move, "move", Scope::Undo(moves));
+            return Ok(Self { verb, word, scope, groups: Vec::new(), back });
+        }
         // The form of a tube has the fields for both scopes.
         let scope = fields.text("scope");
         if scope == "failed" {
-            let groups = vec![failed_of(visit, verb).await?];
-            return Ok(Self { verb, word, groups, jobs: Vec::new(), back: "/failed".to_owned() });
+            let filter = failed_of(visit, verb)?;
+            let (groups, scope) = (one(filter.selection()), Scope::Failed(filter, false));
+            return Ok(Self { verb, word, scope, groups, back: "/failed".to_owned() });
         }
         let ids = if scope == "all" { Vec::new() } else { fields.jobs()? };
         if !ids.is_empty() {
@@ -119,14 +118,57 @@ impl Choice {
             let tube = jobs.first().map_or("/tubes".to_owned(), |job| words::tube_link(&job.tube));
             let groups = Group::of_jobs(verb, &jobs);
             let back = if fields.text("from") == "failed" { "/failed".to_owned() } else { tube };
-            return Ok(Self { verb, word, groups, jobs, back });
+            return Ok(Self { verb, word, scope: Scope::Jobs(jobs), groups, back });
         }
         if scope == "selected" || fields.text("tube").is_empty() {
             return Err(nothing_selected());
         }
-        let group = all_of(visit, verb).await?;
-        let back = words::link("/tube", [("name", &*group.tube), ("state", fields.text("state"))]);
-        Ok(Self { verb, word, groups: vec![group], jobs: Vec::new(), back })
+        let all = all_of(visit, verb)?;
+        let back = words::link("/tube", [("name", &*all.tubes), ("state", fields.text("state"))]);
+        Ok(Self { verb, word, scope: Scope::Tube, groups: one(all), back })
+    }
+
+    /// Counts the jobs of a tube or of a group. A form has the number that its question showed.
+    async fn count_jobs(&mut self, visit: &Visit) -> Result<(), Failure> {
+        let [Group { selection, count }] = &mut self.groups[..] else { return Ok(()) };
+        *count = match (&mut self.scope, visit.fields.number("count")?) {
+            (Scope::Jobs(_) | Scope::Undo(_), _) => return Ok(()),
+            (_, Some(shown)) => shown,
+            (Scope::Failed(filter, is_bound), None) => {
+                let counted = filter.count(visit).await?;
+                *is_bound = counted.is_bound;
+                counted.jobs
+            }
+            (Scope::Tube, None) => {
+                let tube = visit.console.member.tube(&selection.tubes).await?;
+                // The change also takes a job that its worker gives back meanwhile.
+                let is_whole_tube =
+                    self.verb != Verb::Copy && selection.states == Verb::Move.states();
+                tube.jobs(&selection.states) + if is_whole_tube { tube.reserved } else { 0 }
+            }
+        };
+        Ok(())
+    }
+
+    fn jobs(&self) -> &[JobStatus] {
+        if let Scope::Jobs(jobs) = &self.scope { jobs } else { &[] }
+    }
+
+    fn has_target(&self) -> bool {
+        self.verb.has_target() && !matches!(self.scope, Scope::Undo(_))
+    }
+
+    fn steps(&self, to: &str) -> Vec<JobChangeRequest> {
+        match &self.scope {
+            Scope::Undo(moves) => moves.steps_back(),
+            _ => self.groups.iter().map(|group| group.step(self.verb, to)).collect(),
+        }
+    }
+
+    fn can_be_undone(&self) -> bool {
+        let moves =
+            |group: &Group| matches!(group.step(self.verb, "").change, JobChange::MoveTo(_));
+        !self.groups.is_empty() && self.groups.iter().all(moves) && self.count() <= UNDONE_JOBS_MAX
     }
 
     /// What must still be true of a job when the change is confirmed. Without the tube, a deletion that is
@@ -143,11 +185,11 @@ impl Choice {
 
     fn check_preconditions(&self, confirmed: &[&str]) -> Result<(), Trouble> {
         let has_changed = |job: &&JobStatus| !confirmed.contains(&&*self.precondition(job));
-        match self.jobs.iter().find(has_changed) {
+        match self.jobs().iter().find(has_changed) {
             // A script sends no preconditions.
             Some(JobStatus { id, state, tube, .. }) if !confirmed.is_empty() => {
                 Err(Trouble::Refused(format!(
-                    "This request changed nothing, because job {id} is now {} in {tube}. Select the jobs again.",
+                    "This request changed nothing, because job {id} is now {} in {tube}.",
                     words::state(*state)
                 )))
             }
@@ -156,27 +198,35 @@ impl Choice {
     }
 
     fn count(&self) -> u64 {
-        self.groups.iter().map(|group| group.count).sum()
+        match &self.scope {
+            Scope::Undo(moves) => moves.count(),
+            _ => self.groups.iter().map(|group| group.count).sum(),
+        }
     }
 
     /// For example `delete 12 buried jobs from mail`.
     fn what(&self) -> String {
-        if let [Group { failed: Some((_, text)), count, .. }] = &self.groups[..] {
-            return format!("{} {}{text}", self.word, words::many(count, "failed job"));
-        }
-        let states = self.groups.iter().flat_map(|group| &group.states);
-        let states: Vec<_> = states.map(|state| words::state(*state)).collect();
-        let kind = if states.len() == 1 { format!("{} job", states[0]) } else { "job".to_owned() };
-        let tubes: Vec<_> = self.groups.iter().map(|group| group.tube.as_str()).collect();
-        let jobs = match self.jobs.as_slice() {
-            [job] => format!("job {}", job.id),
-            _ => words::many(self.count(), &kind),
+        let (word, count) = (self.word, self.count());
+        let selections = self.groups.iter().map(|group| &group.selection);
+        let tubes = Vec::from_iter(selections.clone().map(|it| it.tubes.as_str())).join(", ");
+        let kind = match selections.flat_map(|it| &it.states).collect::<Vec<_>>()[..] {
+            [state] => format!("{} job", words::state(*state)),
+            _ => "job".to_owned(),
         };
-        format!("{} {jobs} from {}", self.word, tubes.join(", "))
+        match (&self.scope, self.jobs()) {
+            (Scope::Undo(moves), _) => {
+                format!("move {} back to {}", words::many(count, "job"), moves.origins())
+            }
+            (Scope::Failed(filter, is_bound), _) => {
+                format!("{word} {}", filter.jobs(count, *is_bound))
+            }
+            (_, [job]) => format!("{word} job {} from {}", job.id, job.tube),
+            _ => format!("{word} {} from {tubes}", words::many(count, &kind)),
+        }
     }
 
     fn meaning(&self) -> String {
-        let is_for_good = self.groups.iter().any(|group| is_trash(&group.tube));
+        let is_for_good = self.groups.iter().any(|group| is_trash(&group.selection.tubes));
         let text = match self.verb {
             Verb::Kick => "The jobs become ready for workers.",
             Verb::Bury => "The jobs are not delivered until they are kicked.",
@@ -185,15 +235,25 @@ impl Choice {
                         still running its job, the job runs twice."
                     .to_owned();
             }
+            Verb::Move if matches!(self.scope, Scope::Undo(_)) => {
+                "Only the jobs of that operation go back, unless they have been moved again since."
+            }
             Verb::Move => "The jobs keep their state, priority, delay and TTR.",
             Verb::Copy => "The copies have the same body, priority, delay and TTR.",
-            Verb::Purge => "The jobs are permanently deleted. This cannot be undone.",
+            Verb::Purge => "The jobs are permanently deleted.",
             Verb::Delete if is_for_good => {
                 "Jobs that are already in the trash are permanently deleted."
             }
-            Verb::Delete => "The jobs are moved to a trash tube, from which you can restore them.",
+            Verb::Delete => "The jobs are moved to a trash tube.",
         };
-        format!("{text} Reserved jobs are skipped.")
+        let undo = match (&self.scope, self.can_be_undone()) {
+            (Scope::Undo(_), _) => "",
+            (_, true) => " You can undo this.",
+            (_, false) => " This cannot be undone.",
+        };
+        format!(
+            "{text}{undo} Jobs that arrive after this question are left alone, and so are those that workers hold."
+        )
     }
 }
 
@@ -216,128 +276,80 @@ async fn chosen(visit: &Visit, ids: Vec<u64>) -> Result<Vec<JobStatus>, Failure>
     }
 }
 
-/// All jobs of a tube in a state, or in all with which it can be done.
-async fn all_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
-    let tube = visit.fields.tube("tube")?;
-    let states = match chosen_state(&visit.fields)? {
-        None => verb.states().to_vec(),
+/// All jobs of a tube in a state, or in those that the verb usually means.
+fn all_of(visit: &Visit, verb: Verb) -> Result<JobSelection, Failure> {
+    let tubes = visit.fields.tube("tube")?;
+    let states: Vec<JobState> = match chosen_state(&visit.fields)? {
+        None => verb.change(&tubes, "").default_states().to_vec(),
         Some(state) if verb.states().contains(&state) => vec![state],
         Some(state) => {
             let state = words::state(state);
             return Err(Failure::Bad(format!("This action does not apply to {state} jobs.")));
         }
     };
-    let count = visit.console.member.tube(&tube).await?.jobs(&states);
-    Ok(Group { tube, ids: Vec::new(), states, count, failed: None })
+    Ok(JobSelection { tubes, states, ..JobSelection::default() })
 }
 
 /// A group of the Failed page.
-async fn failed_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
+fn failed_of(visit: &Visit, verb: Verb) -> Result<Filter, Failure> {
     if !verb.is_deletion() {
         return Err(Failure::Bad(
             "A group of failed jobs can only be retried or deleted.".to_owned(),
         ));
     }
-    let (tube, filter) = (visit.fields.tube("tube")?, Filter::read(&visit.fields)?);
-    let groups = visit.console.member.failed(filter.failed()).await?.groups;
-    let count = groups.iter().filter(|group| group.tube == tube).map(|group| group.jobs).sum();
-    let failed = Some((filter.failed(), filter.text()));
-    Ok(Group { tube, ids: Vec::new(), states: Vec::new(), count, failed })
+    visit.fields.tube("tube")?;
+    Ok(Filter::read(&visit.fields)?)
 }
 
-/// Asks whether a change is meant.
-pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
-    let choice = Choice::read(visit).await?;
-    let fields = ["do", "scope", "tube", "state", "job", "origin", "reason", "from"]
-        .into_iter()
-        .flat_map(|name| visit.fields.all(name).map(move |value| (name, value.to_owned())));
+/// Asks whether a change is meant. A refused form is asked about the same jobs again.
+pub(crate) async fn ask(visit: &Visit, objection: Objection) -> Result<Answer, Failure> {
+    let mut choice = Choice::read(visit).await?;
+    let mut as_of = None;
+    // Jobs that were chosen one by one have their preconditions instead.
+    if let (Scope::Tube | Scope::Failed(..), [group]) = (&choice.scope, &choice.groups[..]) {
+        // The destination is not known yet, and does not matter for the selection.
+        as_of = operation::moment(visit, &group.step(choice.verb, "default")).await?;
+    }
+    if as_of.is_some() {
+        choice.count_jobs(visit).await?;
+    }
+    let fields =
+        ["do", "scope", "tube", "state", "job", "origin", "reason", "contains", "from", "undo"]
+            .into_iter()
+            .flat_map(|name| visit.fields.all(name).map(move |value| (name, value.to_owned())));
     let shown = Question {
         frame: Frame::new(visit, "Confirm", "/tubes"),
         what: choice.what(),
         verb: choice.word,
         meaning: choice.meaning(),
-        needs_target: choice.verb.has_target(),
+        needs_target: choice.has_target(),
         to: visit.fields.text("to").to_owned(),
         fields: fields.collect(),
         count: choice.count(),
-        preconditions: choice.jobs.iter().map(|job| choice.precondition(job)).collect(),
-        jobs: choice.jobs,
+        preconditions: choice.jobs().iter().map(|job| choice.precondition(job)).collect(),
+        jobs: choice.jobs().to_vec(),
+        as_of: as_of.unwrap_or_default(),
         back: choice.back,
+        objection,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(page(shown.objection.status, &shown))
 }
 
 /// Begins a change.
 pub(crate) async fn begin(visit: &Visit) -> Result<Answer, Failure> {
-    let choice = Choice::read(visit).await?;
+    let mut choice = Choice::read(visit).await?;
     choice.check_preconditions(&visit.fields.all("if").collect::<Vec<_>>())?;
-    let to = match choice.verb.has_target() {
-        true => visit.fields.tube("to")?,
-        false => String::new(),
-    };
-    let verb = choice.verb;
+    choice.count_jobs(visit).await?;
+    let to = if choice.has_target() { visit.fields.tube("to")? } else { String::new() };
     let target = if to.is_empty() { String::new() } else { format!(" to {to}") };
     let action = Action {
         expected: choice.count(),
-        undo: undo(visit, &choice, &to).await?,
         back: choice.back.clone(),
         ..visit.action(format!("{}{target}", choice.what()))
     };
-    start(visit, action, choice.groups.iter().map(|group| group.step(verb, &to)).collect()).await
+    operation::start(visit, action, choice.steps(&to), choice.can_be_undone()).await
 }
 
 pub(super) fn nothing_selected() -> Failure {
     Failure::Bad("No jobs selected. Select at least one.".to_owned())
-}
-
-/// Starts bulk commands, and leads to the page of their progress.
-pub(super) async fn start(
-    visit: &Visit,
-    action: Action,
-    steps: Vec<JobChangeRequest>,
-) -> Result<Answer, Failure> {
-    let action = Action { progress: Progress::Running, ..action };
-    let number = visit.console.journal.begin(action).map_err(|_| {
-        Failure::Bad(
-            "Too many operations are running. Wait for one to finish, or stop one.".to_owned(),
-        )
-    })?;
-    let work = tokio::spawn(carry_out(Arc::clone(&visit.console), number, steps));
-    // It goes on without this page.
-    drop(timeout(SHORT, work).await);
-    Ok(see_other(&words::change_link(number)))
-}
-
-/// The ways to take a change back. Jobs that were not chosen one by one cannot be told from those that are in the
-/// other tube already, so there is no way then: it would bring back what was deleted before.
-async fn undo(visit: &Visit, choice: &Choice, to: &str) -> Result<Vec<(String, String)>, Failure> {
-    let mut ways = Vec::new();
-    for group in &choice.groups {
-        let Some(there) = group.destination(choice.verb, to) else { continue };
-        let member = &visit.console.member;
-        if !group.ids.is_empty() || member.tube(&there).await?.jobs(&STATES) == 0 {
-            ways.push(group.undo(&there));
-        }
-    }
-    Ok(ways)
-}
-
-fn action(visit: &Visit) -> Result<Action, Failure> {
-    let found = visit.console.journal.find(visit.fields.id()?);
-    found
-        .ok_or_else(|| Failure::Missing("This operation is no longer in the audit log.".to_owned()))
-}
-
-/// Shows a change, again and again until it is done.
-pub(crate) fn show(visit: &Visit) -> Result<Answer, Failure> {
-    let action = action(visit)?;
-    let next = (action.progress == Progress::Running).then(|| visit.address.clone());
-    let frame = Frame::new(visit, "Operation", "/log").followed_by(next, 1);
-    Ok(page(StatusCode::OK, &Change { frame, action }))
-}
-
-pub(crate) fn stop(visit: &Visit) -> Result<Answer, Failure> {
-    let action = action(visit)?;
-    visit.console.journal.stop(action.number);
-    Ok(see_other(&words::change_link(action.number)))
 }

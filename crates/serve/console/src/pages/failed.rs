@@ -3,10 +3,11 @@
 use askama::Template;
 use hyper::StatusCode;
 
-use super::act::{nothing_selected, start};
+use super::act::nothing_selected;
 use super::failed_filter::Filter;
-use super::failure::Failure;
+use super::failure::{Failure, Objection};
 use super::frame::Frame;
+use super::operation;
 use crate::body;
 use crate::journal::Action;
 use crate::member::Trouble;
@@ -35,7 +36,6 @@ struct Page {
     frame: Frame,
     summary: FailedSummary,
     filter: Filter,
-    contains: String,
     /// The newest come first.
     is_sorted: bool,
     jobs: Vec<JobStatus>,
@@ -43,27 +43,33 @@ struct Page {
     next: Option<String>,
 }
 
-/// Asks before all failed jobs are retried.
+/// Asks before failed jobs are retried.
 #[derive(Template)]
 #[template(path = "retry.html")]
 struct Question {
     frame: Frame,
-    /// The jobs whose origin is known, and those of them without a failure record.
+    filter: Filter,
+    /// The jobs, and those of them that somebody has buried.
     count: u64,
     buried: u64,
+    is_bound: bool,
+    /// Their origin is unknown, so the form has a field with this value.
+    to: Option<String>,
+    /// See [`operation::moment`].
+    as_of: String,
+    objection: Objection,
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (fields, member) = (&visit.fields, &visit.console.member);
-    let (filter, contains) = (Filter::read(fields)?, fields.raw("contains").to_owned());
+    let filter = Filter::read(fields)?;
     let summary = member.failed(FailedSelection::default()).await?;
-    let group = summary.groups.iter().find(|group| Filter::of(group) == filter);
+    let group = summary.groups.iter().find(|group| filter.within(group) == filter);
     // Sorting a group reads all jobs of the tube that it is in.
     let elsewhere = summary.groups.iter().filter(|it| group.is_some_and(|own| own.tube != it.tube));
     let scanned = summary.jobs.saturating_sub(elsewhere.map(|it| it.jobs).sum());
-    let searched = Some(contains.clone()).filter(|text| !text.is_empty());
     let mut request = JobsRequest {
-        selection: JobSelection { contains: searched, ..filter.selection() },
+        selection: filter.selection(),
         after: fields.filled("after"),
         ..JobsRequest::default()
     };
@@ -78,7 +84,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     };
     let at = |after: &str| {
         let order = if is_sorted { "newest" } else { "" };
-        let place = [("contains", &*contains), ("order", order), ("after", after)];
+        let place = [("order", order), ("after", after)];
         words::link("/failed", filter.fields().into_iter().chain(place))
     };
     let (first, next) = (request.after.map(|_| at("")), found.next.map(|next| at(&next)));
@@ -87,7 +93,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let frame = Frame::new(visit, "Failed jobs", "/failed").followed_by(scans_on, 0);
     Ok(page(
         StatusCode::OK,
-        &Page { frame, summary, filter, contains, is_sorted, jobs: found.jobs, first, next },
+        &Page { frame, summary, filter, is_sorted, jobs: found.jobs, first, next },
     ))
 }
 
@@ -107,66 +113,63 @@ async fn list(
     member.jobs(request.clone()).await
 }
 
-pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
-    let (count, buried) = counts(visit).await?;
-    Ok(page(
-        StatusCode::OK,
-        &Question { frame: Frame::new(visit, "Confirm", "/failed"), count, buried },
-    ))
-}
-
-/// The numbers of [`Question`].
-async fn counts(visit: &Visit) -> Result<(u64, u64), Trouble> {
-    let of = |reason| {
-        visit.console.member.failed(FailedSelection { reason, ..FailedSelection::default() })
+/// Asks about the jobs of a filter. A refused form is asked about the same jobs again.
+pub(crate) async fn ask(visit: &Visit, objection: Objection) -> Result<Answer, Failure> {
+    let (fields, filter) = (&visit.fields, Filter::read(&visit.fields)?);
+    if !fields.jobs()?.is_empty() {
+        return Err(Failure::Bad("Selected jobs are retried without a question.".to_owned()));
+    }
+    let step = JobChangeRequest::new(filter.selection(), JobChange::Retry { unknown_to: None });
+    let as_of = operation::moment(visit, &step).await?;
+    let counted = filter.count(visit).await?;
+    let needs_tube = fields.text("reason") == FailureReason::Unknown.name();
+    let count = if needs_tube { counted.jobs } else { counted.jobs - counted.unknown };
+    let count = if as_of.is_some() { fields.number("count")?.unwrap_or(count) } else { 0 };
+    let shown = Question {
+        frame: Frame::new(visit, "Confirm", "/failed"),
+        filter,
+        count,
+        buried: counted.buried.min(count),
+        is_bound: counted.is_bound,
+        to: needs_tube.then(|| fields.raw("to").to_owned()),
+        as_of: as_of.unwrap_or_default(),
+        objection,
     };
-    let (all, buried) = tokio::try_join!(of(None), of(Some(FailureReason::Buried)))?;
-    let count = all.jobs - all.unknown;
-    Ok((count, buried.jobs.min(count)))
+    Ok(page(shown.objection.status, &shown))
 }
 
-/// Retries all failed jobs, those with a failure record, a group, or the selected ones.
+/// Retries the selected jobs, or those of a filter. With the scope `recorded`, it spares those that somebody has buried.
 pub(crate) async fn retry(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
-    if fields.text("scope") == "recorded" {
-        return retry_recorded(visit).await;
-    }
-    let (filter, ids) = (Filter::read(fields)?, fields.jobs()?);
-    if ids.is_empty() && filter.is_all() && fields.text("scope") != "all" {
+    let (filter, ids, scope) = (Filter::read(fields)?, fields.jobs()?, fields.text("scope"));
+    if ids.is_empty() && filter.is_all() && !["all", "recorded"].contains(&scope) {
         return Err(nothing_selected());
     }
     let unknown_to = fields.filled("to").map(|_| fields.tube("to")).transpose()?;
+    let spares_buried = scope == "recorded";
     let (expected, jobs) = match ids.as_slice() {
         [] => {
-            let summary = visit.console.member.failed(filter.failed()).await?;
-            let count = summary.jobs - if unknown_to.is_none() { summary.unknown } else { 0 };
-            (count, words::many(count, "failed job"))
+            let counted = filter.count(visit).await?;
+            let known = counted.jobs - if unknown_to.is_none() { counted.unknown } else { 0 };
+            let spared = fields.number("buried")?.unwrap_or(counted.buried);
+            let count = fields.number("count")?.unwrap_or(known);
+            let count = count.saturating_sub(if spares_buried { spared } else { 0 });
+            (count, filter.jobs(count, counted.is_bound))
         }
         [id] => (1, format!("job {id}")),
         ids => (ids.len() as u64, words::many(ids.len(), "job")),
     };
     let to = unknown_to.as_ref().map(|tube| format!(" into {tube}")).unwrap_or_default();
-    let what = format!("retry {jobs}{}{to}", filter.text());
+    let but = if spares_buried { ", but none that somebody has buried" } else { "" };
+    let what = format!("retry {jobs}{to}{but}");
     let action = Action { expected, back: "/failed".to_owned(), ..visit.action(what) };
-    let (selection, change) =
-        (JobSelection { ids, ..filter.selection() }, JobChange::Retry { unknown_to });
-    start(visit, action, vec![JobChangeRequest { selection, change, after: None, limit: None }])
-        .await
-}
-
-async fn retry_recorded(visit: &Visit) -> Result<Answer, Failure> {
-    let expected = counts(visit).await.map(|(count, buried)| count - buried)?;
-    let what = format!("retry {} with a failure record", words::many(expected, "job"));
-    let step = |reason| {
-        let failed = Some(FailedSelection { reason: Some(reason), ..FailedSelection::default() });
-        let selection = JobSelection { failed, ..JobSelection::default() };
-        JobChangeRequest {
-            selection,
-            change: JobChange::Retry { unknown_to: None },
-            after: None,
-            limit: None,
-        }
+    let selection = JobSelection { ids, ..filter.selection() };
+    let step = JobChangeRequest::new(selection, JobChange::Retry { unknown_to });
+    let of_reason = |reason| {
+        let mut step = step.clone();
+        step.selection.failed.get_or_insert_default().reason = Some(reason);
+        step
     };
-    let action = Action { expected, back: "/failed".to_owned(), ..visit.action(what) };
-    start(visit, action, RULE_REASONS.map(step).into()).await
+    let steps = if spares_buried { RULE_REASONS.map(of_reason).into() } else { vec![step] };
+    operation::start(visit, action, steps, false).await
 }

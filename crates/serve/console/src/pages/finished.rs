@@ -5,6 +5,7 @@ use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
+use super::tubes::searched_tubes;
 use crate::fields::Fields;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
@@ -45,7 +46,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         (visit.console.clock.wall_nanos() / 1_000_000_000).saturating_sub(seconds.into())
     };
     let request = FinishedRequest {
-        tubes: fields.pattern("tubes")?,
+        tubes: searched_tubes(visit, "tubes", true).await?,
         class: fields.text("class").to_owned(),
         worker: fields.text("worker").to_owned(),
         since: fields.seconds("newer", "Newer than")?.map(ago),

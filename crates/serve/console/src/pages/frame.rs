@@ -30,6 +30,8 @@ pub(super) struct Frame {
     now: u64,
     /// Is in each form that changes something.
     pub(super) token: String,
+    /// So is this, which lets it act only once.
+    pub(super) ticket: String,
     pub(super) is_ready: bool,
     pub(super) is_stale: bool,
     /// What the server says of itself.
@@ -49,6 +51,7 @@ impl Frame {
             name: visit.session.name.clone(),
             may_act: visit.may_act(),
             token: visit.session.token.clone(),
+            ticket: visit.console.submissions.ticket(),
             is_ready: health.is_ready,
             is_stale: visit.is_stale.load(Ordering::Relaxed),
             phase: health.text,

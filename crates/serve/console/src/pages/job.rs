@@ -32,7 +32,7 @@ struct Page {
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
-    let id = visit.fields.id()?;
+    let id = visit.fields.id("id")?;
     let details = visit.console.member.job(id, SHOWN_BYTES_MAX).await;
     if let Err(Trouble::Refused(reason)) = &details
         && let Some(found) = visit.console.member.record_of(id, reason).await

@@ -31,6 +31,20 @@ struct Page {
     error: Option<&'static str>,
 }
 
+/// Holds a form that was sent after its session had ended.
+#[derive(Template)]
+#[template(path = "ended.html")]
+struct Ended<'a> {
+    path: &'a str,
+    fields: &'a Fields,
+    has_link: bool,
+}
+
+/// The page that keeps the values of a form until its author has logged in again.
+pub(crate) fn keep_form(path: &str, fields: &Fields, has_link: bool) -> Answer {
+    page(StatusCode::FORBIDDEN, &Ended { path: own_page(path), fields, has_link })
+}
+
 /// The page for the password.
 pub(crate) fn ask(to: &str, cookies: &Cookies<'_>) -> Answer {
     // An existing token is kept, so that login pages in other tabs stay valid.

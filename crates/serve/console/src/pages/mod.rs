@@ -11,6 +11,7 @@ mod frame;
 pub(super) mod job;
 pub(super) mod log;
 pub(super) mod login;
+pub(super) mod operation;
 pub(super) mod overview;
 pub(super) mod pause;
 pub(super) mod put;

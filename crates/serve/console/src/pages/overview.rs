@@ -14,8 +14,8 @@ use crate::trash::is_trash;
 use crate::words;
 use beanpole_admin::attention::{Workforce, relevant};
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, FailedSelection, JobState, Problem, ProblemKind, Span, TRASH_PREFIX,
-    TubeSort, TubeStatus, TubesPage, TubesRequest,
+    ClusterStatus, Contact, FailedSelection, JobState, PAUSED_NAMES_MAX, Problem, ProblemKind,
+    Span, TRASH_PREFIX, TubeSort, TubeStatus, TubesPage, TubesRequest,
 };
 use beanpole_system::shell::with_connection;
 
@@ -227,12 +227,11 @@ fn troubles(
             vec![("Failed".to_owned(), "/failed".to_owned())],
         );
     }
-    let paused: Vec<_> = of(|tube| {
-        tube.ready > 0 && (tube.pause > 0 || tube.held.as_ref().is_some_and(|it| it.is_pause()))
-    })
-    .collect();
+    let paused = by_wait.as_ref().map(|page| page.paused.as_slice()).unwrap_or_default();
     if !paused.is_empty() {
-        add(false, format!("{} paused with jobs waiting.", tubes_of(paused.len())), named(&paused));
+        let link = |name: &String| (name.clone(), words::tubes_link(name));
+        let more = if paused.len() == PAUSED_NAMES_MAX { ", among others" } else { "" };
+        add(false, format!("Paused{more}:"), paused.iter().map(link).collect());
     }
     troubles
 }

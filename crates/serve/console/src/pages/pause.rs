@@ -1,9 +1,8 @@
 //! Pauses of tubes, and their ends.
 
 use askama::Template;
-use hyper::StatusCode;
 
-use super::failure::Failure;
+use super::failure::{Failure, Objection};
 use super::frame::Frame;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
@@ -23,14 +22,7 @@ struct Question {
     is_end: bool,
     duration: String,
     back: String,
-}
-
-/// The page of the tube, or the list of all that match.
-fn back(pattern: &str) -> String {
-    match pattern.contains('*') {
-        true => words::link("/tubes", [("pattern", pattern)]),
-        false => words::tube_link(pattern),
-    }
+    objection: Objection,
 }
 
 /// All tubes if no pattern is typed.
@@ -39,20 +31,20 @@ fn pattern(visit: &Visit) -> Result<String, Failure> {
     Ok(if typed.is_empty() { "*".to_owned() } else { typed })
 }
 
-pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
+pub(crate) async fn ask(visit: &Visit, objection: Objection) -> Result<Answer, Failure> {
     let pattern = pattern(visit)?;
     let request = TubesRequest { pattern: pattern.clone(), ..TubesRequest::default() };
     let tubes = visit.console.member.tubes(request).await?.matching;
-    let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let shown = Question {
         frame: Frame::new(visit, "Confirm", "/tubes"),
         tubes,
-        is_end: seconds == 0,
-        duration: format_seconds(seconds),
-        back: back(&pattern),
+        is_end: matches!(visit.fields.seconds("seconds", "Duration"), Ok(Some(0))),
+        duration: visit.fields.filled("seconds").unwrap_or_else(|| format_seconds(PAUSE_DEFAULT)),
+        back: words::tubes_link(&pattern),
         pattern,
+        objection,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(page(shown.objection.status, &shown))
 }
 
 pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
@@ -62,7 +54,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
         0 => format!("resume {tubes}"),
         _ => format!("pause {tubes} for {}", format_seconds(seconds)),
     };
-    let back = back(&tubes);
+    let back = words::tubes_link(&tubes);
     visit.console.member.pause(PauseRequest { tubes, seconds }).await?;
     visit.note(visit.action(what));
     Ok(see_other(&back))

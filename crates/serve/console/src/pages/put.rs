@@ -1,10 +1,13 @@
 //! A job by hand: a new one, one like another, or one in the place of another.
 
+use std::time::Duration;
+
 use askama::Template;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use hyper::StatusCode;
+use tokio::time::timeout;
 
-use super::failure::Failure;
+use super::failure::{Failure, Objection};
 use super::frame::Frame;
 use crate::body::is_text;
 use crate::fields::{BadField, Fields};
@@ -18,6 +21,9 @@ use beanpole_protocol::format_seconds;
 
 /// The longest body that can be changed here, bytes. As a form it may be three times as long.
 const EDITED_BYTES_MAX: u64 = 1 << 20;
+
+/// How long a refused form waits to hear about the job that it edits.
+const LOOK_LIMIT: Duration = Duration::from_millis(500);
 
 /// The time to run if nobody says it, seconds, and the priority.
 const TTR_DEFAULT: u32 = 60;
@@ -51,8 +57,9 @@ struct Page {
     kicks: bool,
     /// See [`Fields::original`].
     original: String,
-    /// Why the server has not put it.
-    error: Option<String>,
+    /// That job is in a dead-letter tube, where the new one stays.
+    is_dead_letter: bool,
+    objection: Objection,
 }
 
 impl Writing {
@@ -93,7 +100,7 @@ impl Writing {
             Self::Hex => {
                 let digits: String = typed.split_whitespace().collect();
                 HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| {
-                    BadField("Invalid body: expected pairs of hexadecimal digits.".to_owned())
+                    BadField::new("body", "Invalid body: expected pairs of hexadecimal digits.")
                 })?
             }
         })
@@ -114,7 +121,8 @@ pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
         replaces: None,
         kicks: false,
         original: String::new(),
-        error: None,
+        is_dead_letter: false,
+        objection: Objection::default(),
     };
     if let Some(id) = fields.number("id")? {
         let details = visit.console.member.job(id, EDITED_BYTES_MAX).await?;
@@ -131,6 +139,7 @@ pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
         (shown.delay, shown.ttr) = (format_seconds(job.delay), format_seconds(job.ttr));
         if fields.filled("mend").is_some() {
             (shown.replaces, shown.kicks) = (Some(id), job.state == JobState::Buried);
+            shown.is_dead_letter = visit.console.member.tube(&job.tube).await?.is_dead_letter;
             shown.frame.title = title(shown.replaces);
             shown.delay = format_seconds(remaining_delay(&job));
             shown.original = Fields::encode([
@@ -143,24 +152,28 @@ pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     Ok(page(StatusCode::OK, &shown))
 }
 
-/// Puts the job of the form. If that fails, the form comes back with all that was typed.
+/// Puts the job of the form.
 pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
+    let mut request =
+        request(fields, fields.choice("writing", &WRITINGS)?, fields.number("replaces")?)?;
+    if let Some(id) = request.replaces {
+        let job = visit.console.member.job(id, 0).await?.job;
+        keep_untouched(&mut request, fields, &job)?;
+    }
+    put(visit, request).await
+}
+
+/// The form with all that was typed. That must not depend on an answer of the server.
+pub(crate) async fn again(visit: &Visit, objection: Objection) -> Result<Answer, Failure> {
+    let (fields, member) = (&visit.fields, &visit.console.member);
     let (writing, replaces) = (fields.choice("writing", &WRITINGS)?, fields.number("replaces")?);
-    let mut kicks = false;
-    let saved = async {
-        let mut request = request(fields, writing, replaces)?;
-        if let Some(id) = replaces {
-            let job = visit.console.member.job(id, 0).await?.job;
-            kicks = job.state == JobState::Buried;
-            keep_untouched(&mut request, fields, &job)?;
-        }
-        put(visit, request).await
+    let look = async {
+        let job = member.job(replaces?, 0).await.ok()?.job;
+        Some((job.state == JobState::Buried, member.tube(&job.tube).await.ok()?.is_dead_letter))
     };
-    let (status, _, error) = match saved.await {
-        Ok(answer) => return Ok(answer),
-        Err(failure) => failure.into_parts(),
-    };
+    let (kicks, is_dead_letter) =
+        timeout(LOOK_LIMIT, look).await.ok().flatten().unwrap_or_default();
     let typed = |name| fields.raw(name).to_owned();
     let shown = Page {
         frame: Frame::new(visit, title(replaces), "/tubes"),
@@ -173,9 +186,10 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
         replaces,
         kicks,
         original: typed("original"),
-        error: Some(error),
+        is_dead_letter,
+        objection,
     };
-    Ok(page(status, &shown))
+    Ok(page(shown.objection.status, &shown))
 }
 
 fn request(

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use askama::Template;
 use hyper::StatusCode;
 
-use super::failure::Failure;
+use super::failure::{Failure, Objection};
 use super::frame::Frame;
-use crate::fields::Fields;
+use crate::fields::{BadField, Fields};
+use crate::member::Trouble;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
 use crate::words;
 use beanpole_admin::inheritance::{self, SourcedRule};
+use beanpole_admin::is_uncertain;
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
 use beanpole_protocol::{OFF, TubeRule, canonical_rule, rule_name};
 
@@ -55,12 +57,48 @@ pub(super) struct Rule {
 /// Asks before other tubes are affected.
 #[derive(Template)]
 #[template(path = "rules.html")]
-struct Confirmation<'a> {
+struct Confirmation {
     frame: Frame,
     change: RulesChange,
     tubes: u64,
-    fields: &'a Fields,
+    fields: Vec<(String, String)>,
     back: String,
+}
+
+/// The form alone, after it was refused.
+#[derive(Template)]
+#[template(path = "rules_again.html")]
+struct Refused {
+    frame: Frame,
+    form: RulesForm,
+}
+
+/// The values of the form.
+pub(super) struct RulesForm {
+    pub(super) tube: String,
+    pub(super) pattern: String,
+    pub(super) rules: Vec<Rule>,
+    /// See [`Fields::original`].
+    pub(super) original: String,
+    pub(super) objection: Objection,
+}
+
+impl RulesForm {
+    /// The form with all rules that a tube can have, and its values.
+    pub(super) fn of(tube: &str, all: &[PatternRules]) -> Self {
+        let rules = rules_of(tube, all);
+        let original = Fields::encode(rules.iter().map(|rule| (rule.key, rule.value.as_str())));
+        let (tube, pattern) = (tube.to_owned(), tube.to_owned());
+        Self { tube, pattern, rules, original, objection: Objection::default() }
+    }
+
+    pub(super) fn is_inherited(&self) -> bool {
+        self.rules.iter().any(|rule| rule.source.is_some())
+    }
+
+    pub(super) fn fields(&self) -> Vec<&'static str> {
+        self.rules.iter().map(|rule| rule.key).chain(["pattern"]).collect()
+    }
 }
 
 impl Rule {
@@ -70,8 +108,7 @@ impl Rule {
     }
 }
 
-/// All rules that a tube can have, with its values.
-pub(super) fn rules_of(tube: &str, all: &[PatternRules]) -> Vec<Rule> {
+fn rules_of(tube: &str, all: &[PatternRules]) -> Vec<Rule> {
     let effective = inheritance::effective(all, tube);
     let source = |it: &SourcedRule| match it.is_implied {
         true => Some("implied".to_owned()),
@@ -83,6 +120,23 @@ pub(super) fn rules_of(tube: &str, all: &[PatternRules]) -> Vec<Rule> {
         Rule { key, label, example, value, source: found.and_then(source) }
     };
     RULES.map(rule).into()
+}
+
+/// The form with all that was typed.
+pub(crate) fn again(visit: &Visit, objection: Objection) -> Result<Answer, Failure> {
+    let typed = |name| visit.fields.raw(name).to_owned();
+    let rule =
+        |(key, label, example)| Rule { key, label, example, value: typed(key), source: None };
+    let (tube, rules) = (visit.fields.tube("name")?, RULES.map(rule).into());
+    let form = RulesForm {
+        pattern: typed("pattern"),
+        original: typed("original"),
+        tube,
+        rules,
+        objection,
+    };
+    let frame = Frame::new(visit, format!("Rules of {}", form.tube), "/tubes");
+    Ok(page(form.objection.status, &Refused { frame, form }))
 }
 
 pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
@@ -108,13 +162,17 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     if is_from_page && change.pattern != tube && fields.filled("confirmed").is_none() {
         let request = TubesRequest { pattern: change.pattern.clone(), ..TubesRequest::default() };
         let tubes = member.tubes(request).await?.matching;
-        let frame = Frame::new(visit, "Confirm", "/tubes");
+        let (frame, fields) =
+            (Frame::new(visit, "Confirm", "/tubes"), fields.without(&["token", "ticket"]));
         return Ok(page(StatusCode::OK, &Confirmation { frame, change, tubes, fields, back }));
     }
     let values: Vec<_> =
         change.values.iter().map(|(key, value)| format!("{}={value:?}", rule_name(key))).collect();
     let what = format!("set rules for {}: {}", change.pattern, values.join(" "));
-    member.change_rules(change).await?;
+    member.change_rules(change).await.map_err(|trouble| match trouble {
+        Trouble::Refused(reason) if !is_uncertain(&reason) => refused(fields, &reason),
+        trouble => trouble.into(),
+    })?;
     visit.note(visit.action(what));
     Ok(see_other(&back))
 }
@@ -131,8 +189,8 @@ fn edits(fields: &Fields) -> Result<Values, Failure> {
             }
             _ => fields.raw(key).to_owned(),
         };
-        let (_, value) =
-            canonical_rule(key, &typed).map_err(|error| Failure::Bad(error.to_string()))?;
+        let (_, value) = canonical_rule(key, &typed)
+            .map_err(|error| BadField::new(key, labelled(&error.to_string())))?;
         values.insert(key.to_owned(), value);
     }
     Ok(values)
@@ -173,6 +231,42 @@ fn copy_shown(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Res
         )));
     }
     Ok(())
+}
+
+/// Puts the server's reason beside the first edited field that it names.
+fn refused(fields: &Fields, reason: &str) -> Failure {
+    let is_named =
+        |key: &&str| fields.is_edited(key) && words_of(reason).any(|it| is_word_for(it, key));
+    match RULES.into_iter().map(|(key, ..)| key).find(is_named) {
+        Some(key) => BadField::new(key, labelled(reason)).into(),
+        None => Trouble::Refused(labelled(reason)).into(),
+    }
+}
+
+/// A message about rules, with the labels of the form in place of their keys.
+fn labelled(message: &str) -> String {
+    let labelled = RULES.into_iter().fold(format!(" {message}"), |text, (key, label, _)| {
+        let label = format!("“{label}”");
+        let named = |text: String, name: &str| {
+            let text = text.replace(&format!("`{name}`"), &label);
+            // A bare word such as "pool" is also plain English.
+            if name.contains('_') {
+                text.replace(&format!(" {name}"), &format!(" {label}"))
+            } else {
+                text
+            }
+        };
+        [key, rule_name(key)].into_iter().fold(text, named)
+    });
+    labelled.trim_start().to_owned()
+}
+
+fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+}
+
+fn is_word_for(word: &str, key: &str) -> bool {
+    word == key || word == rule_name(key)
 }
 
 fn label(key: &str) -> &str {

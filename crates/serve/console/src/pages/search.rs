@@ -9,6 +9,7 @@ use hyper::StatusCode;
 use super::failure::Failure;
 use super::frame::Frame;
 use super::tube::{STATES, chosen_state};
+use super::tubes::searched_tubes;
 use crate::body;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
@@ -54,7 +55,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let goes_on = found.as_ref().is_some_and(|found| found.stop.is_some());
     let shown = Page {
         frame: Frame::new(visit, "Search", "/search").followed_by(next.filter(|_| goes_on), 0),
-        contains: fields.raw("contains").to_owned(),
+        contains: fields.text("contains").to_owned(),
         tubes: fields.text("tubes").to_owned(),
         states: STATES.map(|own| (words::state(own), Some(own) == state)).into(),
         older: fields.text("older").to_owned(),
@@ -66,11 +67,12 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
 async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> {
     let (fields, console) = (&visit.fields, &visit.console);
     let selection = JobSelection {
-        tubes: fields.pattern("tubes")?,
+        tubes: searched_tubes(visit, "tubes", true).await?,
         states: state.into_iter().collect(),
         ids: Vec::new(),
         older_than: fields.seconds("older", "Older than")?.map(u64::from),
-        contains: Some(fields.raw("contains").to_owned()).filter(|text| !text.is_empty()),
+        contains: fields.filled("contains"),
+        ignores_case: true,
         failed: None,
     };
     let mut found = Found { looked_at: fields.number("looked")?.unwrap_or(0), ..Found::default() };
@@ -81,6 +83,7 @@ async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> 
         let selection = JobSelection {
             ids: earlier,
             contains: selection.contains.clone(),
+            ignores_case: true,
             ..JobSelection::default()
         };
         let jobs = console.member.jobs(JobsRequest { selection, ..JobsRequest::default() });

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
-use super::rules::{Rule, rules_of};
+use super::rules::RulesForm;
 use super::tubes::preview;
 use crate::body;
 use crate::fields::{BadField, Fields};
@@ -44,7 +44,7 @@ struct Page {
     /// For a trash tube, where its jobs came from.
     origin: Option<String>,
     is_trash: bool,
-    rules: Vec<Rule>,
+    form: RulesForm,
     graphs: Graphs,
     /// The states with their numbers of jobs, and whether they are chosen.
     states: Vec<(&'static str, u64, bool)>,
@@ -58,10 +58,6 @@ struct Page {
 }
 
 impl Page {
-    fn original_rules(&self) -> String {
-        Fields::encode(self.rules.iter().map(|rule| (rule.key, rule.value.as_str())))
-    }
-
     fn times(&self) -> [(&'static str, Option<RecentTimes>); 2] {
         let activity = self.tube.activity.unwrap_or_default();
         [("Mean wait", activity.wait), ("Mean run time", activity.run)]
@@ -77,11 +73,7 @@ impl Page {
     }
 
     fn has_rules(&self) -> bool {
-        self.rules.iter().any(|rule| !rule.value.is_empty())
-    }
-
-    fn inherits_rules(&self) -> bool {
-        self.rules.iter().any(|rule| rule.source.is_some())
+        self.form.rules.iter().any(|rule| !rule.value.is_empty())
     }
 }
 
@@ -130,7 +122,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         frame: Frame::new(visit, name.as_str(), "/tubes"),
         origin: untrashed(&name),
         is_trash: is_trash(&name),
-        rules: rules_of(&name, &rules),
+        form: RulesForm::of(&name, &rules),
         count: own.jobs(&[state]),
         tubes,
         states: states.collect(),

@@ -12,6 +12,7 @@ use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{PoolView, TubeSort, TubeStatus, TubesPage, TubesRequest};
+use beanpole_protocol::{TUBE_NAME_LENGTH_MAX, TubePattern};
 
 const SORTS: [(&str, TubeSort); 5] = [
     ("name", TubeSort::Name),
@@ -56,6 +57,42 @@ impl Page {
     }
 }
 
+/// The pattern for what somebody has typed into a field to find tubes. Without a `*`, that is a part of their names, unless
+/// it is a whole name and the page `prefers_name`. It gets the case that the tubes have, so that a later action on the
+/// pattern takes the tubes that were shown.
+pub(super) async fn searched_tubes(
+    visit: &Visit,
+    field: &str,
+    prefers_name: bool,
+) -> Result<String, Failure> {
+    let typed = visit.fields.pattern(field)?;
+    let is_part = !typed.contains('*') && typed.len() + 2 <= TUBE_NAME_LENGTH_MAX;
+    let pattern = if is_part { format!("*{typed}*") } else { typed.clone() };
+    if typed.is_empty() || pattern == "*" {
+        return Ok(typed);
+    }
+    let request =
+        TubesRequest { pattern: pattern.clone(), ignores_case: true, ..TubesRequest::default() };
+    let found = visit.console.member.tubes(request).await?.tubes;
+    let names = found.iter().map(|tube| tube.name.as_str());
+    let whole = names
+        .clone()
+        .filter(|name| name.eq_ignore_ascii_case(&typed))
+        .max_by_key(|it| *it == typed);
+    if let Some(name) = whole.filter(|_| prefers_name) {
+        return Ok(name.to_owned());
+    }
+    let matches = |name: &str| TubePattern::new(&pattern).is_ok_and(|it| it.matches(name));
+    let Some(name) = names.clone().next().filter(|_| !names.clone().any(matches)) else {
+        return Ok(pattern);
+    };
+    let lowered = name.to_ascii_lowercase();
+    let spelled = |part| {
+        lowered.find(&str::to_ascii_lowercase(part)).map_or(part, |at| &name[at..at + part.len()])
+    };
+    Ok(Vec::from_iter(pattern.split('*').map(spelled)).join("*"))
+}
+
 /// The first tubes of a pool.
 pub(super) async fn preview(
     visit: &Visit,
@@ -69,7 +106,8 @@ pub(super) async fn preview(
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
-    let (pattern, sort) = (fields.pattern("pattern")?, fields.choice("sort", &SORTS)?);
+    let pattern = searched_tubes(visit, "pattern", false).await?;
+    let sort = fields.choice("sort", &SORTS)?;
     let after = fields.filled("after");
     let (pool, open) = (fields.text("pool"), fields.text("open"));
     let pools = Some(if pool.is_empty() {
@@ -77,8 +115,12 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     } else {
         PoolView::TubesOf(fields.tube("pool")?)
     });
-    let request =
-        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None };
+    let request = TubesRequest {
+        pattern: pattern.clone(),
+        sort,
+        after: after.clone(),
+        ..TubesRequest::default()
+    };
     let found = visit.console.member.pooled_tubes(request, pools).await?;
     let opened = match found.tubes.iter().any(|tube| tube.name == open && tube.pool_tubes.is_some())
     {

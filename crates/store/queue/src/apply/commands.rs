@@ -217,11 +217,8 @@ impl Queue {
         if planted::is(Bug::Diverges) {
             self.next.bury += (std::ptr::from_ref(self).addr() >> 4) as u64 % 65_521;
         }
-        let sequence = self.next.bury;
-        self.next.bury += 1;
-        let job = self.move_job(id, JobState::Buried { sequence });
+        let job = self.bury_by_request(id);
         job.priority = priority;
-        tally(&mut job.tallies.buries);
         let tube = job.tube;
         self.serve_next(tube, work);
         Reply::Buried

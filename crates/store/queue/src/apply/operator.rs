@@ -12,7 +12,7 @@ use crate::log::OperatorAction;
 use crate::ops::peer::Peer;
 use crate::state::outcome::OperatorOutcome;
 use crate::state::work::Work;
-use crate::state::{Body, Deleter, Job, JobState, Queue, Tallies, tally};
+use crate::state::{Body, Deleter, Job, JobState, Queue, Tallies};
 
 /// The tube limit is reached.
 struct NoRoom;
@@ -59,6 +59,14 @@ impl Queue {
                 self.for_each_id(jobs, work, |queue, id, work| queue.take_from_worker(id, work))
             }
             OperatorAction::Transfer(step) => self.take_step(step, work),
+            OperatorAction::PauseNew { pattern, seconds } => {
+                let lacks_room = !self.pattern_pauses.set(pattern, *seconds, self.clock);
+                OperatorOutcome { lacks_room, ..OperatorOutcome::default() }
+            }
+            OperatorAction::RaiseIds { next } => {
+                self.next.job = self.next.job.max(next.0);
+                OperatorOutcome::default()
+            }
         };
         self.running_digest.add_operated(&outcome);
         outcome
@@ -162,8 +170,7 @@ impl Queue {
             return false;
         }
         self.load(id);
-        let sequence = self.next_burial();
-        tally(&mut self.move_job(id, JobState::Buried { sequence }).tallies.buries);
+        self.bury_by_request(id);
         true
     }
 

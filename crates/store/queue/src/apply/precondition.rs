@@ -73,6 +73,8 @@ impl Queue {
             OperatorAction::Delete { .. }
             | OperatorAction::Put { .. }
             | OperatorAction::Transfer(_)
+            | OperatorAction::PauseNew { .. }
+            | OperatorAction::RaiseIds { .. }
             | OperatorAction::Pause { .. } => false,
         }
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use beanpole_protocol::admin::TRASH_PREFIX;
 use beanpole_protocol::{INHERITANCE_LEVEL, TubeName, TubePattern, TubeRules};
 
 use crate::ids::TubeId;
@@ -34,10 +35,15 @@ impl Queue {
         self.rollout.is_some()
     }
 
-    /// Lets tubes inherit rules. Each keeps those that it has, and can only gain an implied `overrun`.
+    /// Lets tubes inherit rules. Each but the trash keeps those that it has, and can only gain an implied `overrun`.
     pub(super) fn begin_inheriting_rules(&mut self, work: &mut Work) {
         self.continue_rollout(u32::MAX, work);
         self.rule_book.begin_inheriting();
+        let trash = TubePattern::new(&format!("{TRASH_PREFIX}*")).expect("it is a pattern");
+        for id in Vec::from_iter(self.tubes_named(&trash, None).map(|(_, id)| id)) {
+            self.take_rules(id);
+            self.drop_if_unused(id);
+        }
         if self.has_rule(|rules| rules.max_reserved().is_some() || rules.schedule().is_some()) {
             self.update_overruns(|rules| rules.overrun().is_none());
         }

@@ -5,9 +5,14 @@ use beanpole_protocol::{Reply, TubeName};
 use crate::ids::TubeId;
 use crate::level::Level;
 use crate::state::work::Work;
-use crate::state::{Pause, PersistedTube, Queue, Timer, Tube};
+use crate::state::{PatternPauses, Pause, PersistedTube, Queue, Timer, Tube};
 
 impl Queue {
+    /// The pauses that new tubes get.
+    pub fn pattern_pauses(&self) -> &PatternPauses {
+        &self.pattern_pauses
+    }
+
     pub(crate) fn tube(&self, id: TubeId) -> &Tube {
         self.tubes.get(&id).expect("a tube that is referred to exists")
     }
@@ -35,6 +40,9 @@ impl Queue {
         self.tube_order.push(id);
         if !self.rule_book.is_empty() || self.rollout.is_some() {
             self.take_rules(id);
+        }
+        if let Some(pause) = self.pattern_pauses.of(name, self.clock) {
+            self.set_pause(id, pause);
         }
         id
     }
@@ -69,7 +77,8 @@ impl Queue {
         };
         self.tube_mut(id).persisted.pauses += 1;
         let earlier = self.tube(id).persisted.pause;
-        let operator_until = earlier.and_then(|pause| pause.operator_until);
+        let of_pattern = || Some(self.pattern_pauses.of(name, self.clock)?.until);
+        let operator_until = earlier.and_then(|pause| pause.operator_until.or_else(of_pattern));
         let until = self.after_seconds(delay);
         let pause = match earlier.zip(operator_until) {
             Some((earlier, end)) if end > until => Pause { until: end, ..earlier },
@@ -97,12 +106,16 @@ impl Queue {
         }
     }
 
-    fn replace_pause(&mut self, id: TubeId, pause: Pause, work: &mut Work) {
+    fn set_pause(&mut self, id: TubeId, pause: Pause) {
         if let Some(earlier) = self.tube_mut(id).persisted.pause.replace(pause) {
             self.deadlines.remove(earlier.until, Timer::Pause(id));
         }
         self.deadlines.add(pause.until, Timer::Pause(id));
         self.look_at_tube(id);
+    }
+
+    fn replace_pause(&mut self, id: TubeId, pause: Pause, work: &mut Work) {
+        self.set_pause(id, pause);
         if pause.length == 0 {
             self.end_pause(id, 0, work);
         }

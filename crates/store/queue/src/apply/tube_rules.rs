@@ -23,8 +23,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Lapse, Order, Queue, ReadySince, Shelf,
-    Timer, tally,
+    Failure, FailureCause, FailureEvent, Fate, Job, JobState, Lapse, Order, Queue, ReadySince,
+    Shelf, Timer, tally,
 };
 
 /// The fractional part of the golden ratio, times 2^64.
@@ -294,6 +294,18 @@ impl Queue {
         let worker = self.holder(job).and_then(|session| self.peers.get(&session)).cloned();
         let (origin, attempts) = (self.tube_of(job).clone(), job.tallies.reserves);
         Failure { origin, cause, at: self.clock, attempts, worker }
+    }
+
+    /// Buries a hot job for a worker or an operator. An earlier failure says more about it, and stays.
+    pub(super) fn bury_by_request(&mut self, id: JobId) -> &mut Job {
+        let is_recorded = self.level >= Level::BURIAL_RECORDS && self.job(id).failure.is_none();
+        let failure = is_recorded.then(|| Box::new(self.new_failure(id, FailureCause::Buried)));
+        let sequence = self.next_burial();
+        tally(&mut self.move_job(id, JobState::Buried { sequence }).tallies.buries);
+        if failure.is_some() {
+            self.set_failure(id, failure);
+        }
+        self.job_mut(id)
     }
 
     /// Reports the failure of a job that has just been buried or moved, and records it on the job.

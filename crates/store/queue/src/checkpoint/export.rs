@@ -198,7 +198,8 @@ impl Queue {
         let clocks = self.shaped.pools.iter().filter(|(_, it)| it.clock != VirtualClock::default());
         let pools = pools.chain(clocks.map(|(id, pool)| Record::PoolClock(*id, pool.clock)));
         let cut = self.overrun_cut.map(Record::OverrunCut);
-        rules.chain(pools).chain(cut).chain(credentials.map(Record::Credentials))
+        let pauses = self.pattern_pauses.recorded().map(Record::PatternPauses);
+        rules.chain(pools).chain(cut).chain(pauses).chain(credentials.map(Record::Credentials))
     }
 
     pub(crate) fn header(&self) -> Header {

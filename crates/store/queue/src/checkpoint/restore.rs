@@ -160,6 +160,10 @@ impl Queue {
                 (Item::Header, self.transfers.insert(name, row))
             }
             Record::OverrunCut(at) => (Item::Rules, self.overrun_cut.replace(at).is_none()),
+            Record::PatternPauses(pauses) => (
+                Item::Rules,
+                std::mem::replace(&mut self.pattern_pauses, pauses).recorded().is_none(),
+            ),
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Credentials(book) => {
                 (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)

@@ -184,12 +184,16 @@ impl Queue {
 }
 
 impl FailureCounts {
-    /// Counts a job after a change. If the job is back in its original tube and not buried, this
-    /// clears its failure record instead.
+    /// Counts a job after a change, or clears a failure record that is over.
     #[inline]
     fn enter(&mut self, job: &mut Job, tube: &Tube) {
         let Some(failure) = &job.failure else { return };
-        if failure.origin == tube.persisted.name && !matches!(job.state, JobState::Buried { .. }) {
+        let is_buried = matches!(job.state, JobState::Buried { .. });
+        let is_over = match (failure.is_of_rule(), failure.origin == tube.persisted.name) {
+            (true, is_in_origin) => is_in_origin && !is_buried,
+            (false, is_in_origin) => !is_in_origin || !is_buried,
+        };
+        if is_over {
             job.failure = None;
         } else if let Some(group) = job.failure_group() {
             self.add(group);

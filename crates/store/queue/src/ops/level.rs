@@ -16,7 +16,7 @@
 //! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run; the rules `pool`, `weight`, `rate`, `burst`, `coalesce` and `jitter`; reserves of restricted clients carry their permitted tubes; a failed resume begins a new session epoch |
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
 //! | 6 | the rules `overrun` and `share`; `EndOverruns` |
-//! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `GiveBack`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs |
+//! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `GiveBack`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs; `PauseNew` and `RaiseIds`; no rule applies to the trash; a burial records its time and its worker |
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,8 @@ impl Level {
     /// Silence takes no job before its TTR, and an operator can.
     pub const HOLDING_RULE: Self = Self(7);
 
-    /// Each rule comes from the most specific pattern that sets it, and some rules imply `overrun`.
+    /// Each rule comes from the most specific pattern that sets it, and some rules imply `overrun`. None applies
+    /// to the trash.
     pub const INHERITED_RULES: Self = Self(7);
 
     /// A keyed put that has waited at an absent member is refused if its key may be forgotten.
@@ -45,6 +46,15 @@ impl Level {
 
     /// A pool shares its workers' time, unless it has `share=deliveries`.
     pub const TIME_SHARES: Self = Self(7);
+
+    /// A pause of a pattern also covers the tubes that are created during it.
+    pub const PATTERN_PAUSES: Self = Self(7);
+
+    /// A transfer raises the next job id above those of its source.
+    pub const RAISED_IDS: Self = Self(7);
+
+    /// A job that a worker or an operator buries records when, and by which worker.
+    pub(crate) const BURIAL_RECORDS: Self = Self(7);
 
     /// Checkpoints record the bytes of each tube's cold jobs.
     pub(crate) const COLD_BYTES: Self = Self(7);

@@ -7,6 +7,7 @@ pub(crate) mod ids;
 pub(crate) mod level;
 mod limits;
 pub(crate) mod log;
+mod operator;
 pub(crate) mod peer;
 pub(crate) mod precondition;
 mod put_key;

@@ -140,7 +140,7 @@ impl Queue {
 
     pub(crate) fn verdict<'a>(&'a self, job: &'a Job) -> Option<Verdict<'a>> {
         let tube = self.tube_of(job);
-        match (&job.failure, job.state) {
+        match (job.failure.as_deref().filter(|it| it.is_of_rule()), job.state) {
             (Some(failure), _) => Some((Some(&failure.origin), failure.cause.reason())),
             (None, JobState::Reserved { .. }) => None,
             (None, _) if self.is_dead_letter_tube(tube) => Some((None, FailureReason::Unknown)),

@@ -1,11 +1,16 @@
 //! Reports on transfers.
 
+use std::cmp::Reverse;
+
 use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, StagingReply, TransferStatus};
 
 use crate::ids::LogicalTime;
 use crate::ops::transfer::{SAMPLE_MAX, TransferChange, TransferStep};
 use crate::state::Queue;
 use crate::state::transfers::StagedJob;
+
+/// The most imports that a move recognizes. Their samples fit into one message.
+const IMPORTS_MAX: usize = 32;
 
 impl Queue {
     /// The transfers that have staged jobs.
@@ -32,6 +37,20 @@ impl Queue {
             .iter()
             .filter(|(_, row)| !row.done.is_empty() && are_related(&row.sample, sample));
         related.take(STAGING_ITEMS_MAX).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The samples of the last imports that have published jobs.
+    pub fn import_samples(&self) -> Vec<Vec<u64>> {
+        let is_import = |name: &str| name.starts_with("import-");
+        let imports =
+            self.transfers.iter().filter(|(name, it)| is_import(name) && !it.done.is_empty());
+        let mut imports = Vec::from_iter(imports.map(|(_, row)| row));
+        imports.sort_by_key(|row| Reverse(row.used));
+        imports
+            .iter()
+            .take(IMPORTS_MAX)
+            .map(|row| row.sample.iter().copied().take(SAMPLE_MAX).collect())
+            .collect()
     }
 
     /// A page of a transfer's staged jobs, without their bodies.

@@ -16,7 +16,7 @@ use super::failed::FailedFilter;
 use super::listing::LISTED_JOBS_MAX;
 use super::search::BodySearch;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId, TubeId};
-use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
+use crate::state::{Job, JobState, Order, Place, Queue, ReadySince, Shelf};
 
 /// A step ends after it has searched this many bytes of bodies. The last body can exceed it.
 const SEARCHED_BYTES_MAX: u64 = 256 << 10;
@@ -36,6 +36,8 @@ pub struct JobWalk {
     failed: Option<FailedFilter>,
     /// The greatest job id when the walk started.
     last: JobId,
+    /// For a change, when it was described.
+    start: Option<CommandStart>,
     at: Position,
     looked_at: u64,
 }
@@ -103,9 +105,10 @@ impl JobWalk {
             states: selection.states.clone(),
             ids: selection.ids.iter().copied().map(JobId).collect(),
             older_than: Duration::from_secs(selection.older_than.unwrap_or(0)),
-            contains: selection.contains.as_deref().map(BodySearch::new),
+            contains: BodySearch::of(selection),
             failed: selection.failed.as_ref().map(FailedFilter::new).transpose()?,
             last: JobId(queue.next.job - 1),
+            start: None,
             at: Position::Over,
             looked_at: 0,
         };
@@ -129,6 +132,11 @@ impl JobWalk {
         {
             self.at = self.tube_behind(queue, Some(name));
         }
+    }
+
+    /// Skips the jobs that have joined the selection since `start`, unless it names them by their ids.
+    pub fn keep_to(&mut self, start: CommandStart) {
+        self.start = self.ids.is_empty().then_some(start);
     }
 
     /// Examines the next jobs, and passes those that match to `take`. Returns false when the walk
@@ -172,6 +180,11 @@ impl JobWalk {
     /// The number of jobs examined so far.
     pub fn looked_at(&self) -> u64 {
         self.looked_at
+    }
+
+    /// The first cursor for a selection by ids, among the jobs that this walk can reach.
+    pub fn start_of_ids(&self) -> String {
+        format!("id:0:{}", self.last.0)
     }
 
     /// The cursor from which to resume, or `None` if the walk is complete.
@@ -290,6 +303,29 @@ impl JobWalk {
         self.states.is_empty() || self.states.contains(&state)
     }
 
+    /// Whether a job has come into its tube since `start`, or into the selected states.
+    fn has_joined(&self, job: &Job, start: CommandStart, now: LogicalTime) -> bool {
+        // An imported job can have times in the future.
+        let is_later = |time: LogicalTime| start.time < time && time <= now;
+        let has_new_state = match job.state {
+            JobState::Ready { since: Some(ReadySince::Recorded(since)) } => {
+                let was_delayed = job.tallies.reserves == 0 && job.tallies.buries == 0;
+                is_later(since) && !(was_delayed && self.wants(Selected::Delayed))
+            }
+            JobState::Ready { .. } | JobState::Reserved { .. } => false,
+            JobState::Delayed { until } => {
+                is_later(until.before(Duration::from_secs(job.delay.into())))
+            }
+            JobState::Buried { sequence } => sequence >= start.next_burial,
+        };
+        // A job that keeps failing is always on its way through a worker, and must not escape from a whole tube's change.
+        let is_whole_tube = self.failed.is_none()
+            && [Selected::Ready, Selected::Delayed, Selected::Buried]
+                .iter()
+                .all(|it| self.wants(*it));
+        is_later(job.created) || has_new_state && !is_whole_tube
+    }
+
     fn selects(
         &self,
         queue: &Queue,
@@ -300,6 +336,7 @@ impl JobWalk {
     ) -> bool {
         let is_meant = id <= self.last
             && self.wants(job.state_name())
+            && self.start.is_none_or(|start| !self.has_joined(job, start, queue.now()))
             && now.since(job.created) >= self.older_than
             && self.pattern.matches(queue.tube_of(job).as_str())
             && self.failed.as_ref().is_none_or(|failed| failed.selects(queue, job));

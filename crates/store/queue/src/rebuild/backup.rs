@@ -25,7 +25,7 @@ pub struct Backup {
     /// The jobs that the new queue will not have.
     left_out: BTreeSet<JobId>,
     keys: u64,
-    /// The records that are copied unchanged: rules, last scheduled runs, credentials, transfers
+    /// The records that are copied unchanged: rules, last scheduled runs, pauses of patterns, credentials, transfers
     /// and the level.
     rules: Vec<Record>,
 }
@@ -51,6 +51,7 @@ impl Backup {
             | Record::LastRun(..)
             | Record::LastLocalTurn(..)
             | Record::Transfer(..)
+            | Record::PatternPauses(_)
             | Record::Credentials(_) => {
                 self.rules.push(record.clone());
             }

@@ -86,18 +86,8 @@ pub fn founding_records<E>(
 /// The records by which a new queue remembers that it has all `jobs` of the import `name`. They precede the jobs.
 pub fn import_records(name: String, sample: Vec<u64>, jobs: u64, now: LogicalTime) -> [Record; 2] {
     let done = Vec::from_iter((jobs > 0).then_some((0, jobs)));
-    [Record::Level(Level::NEWEST), transfer_record(name, sample, done, now)]
-}
-
-/// The record of a transfer that has the progress `done`, and no staged job. It follows [`import_records`].
-pub fn transfer_record(
-    name: String,
-    sample: Vec<u64>,
-    done: Vec<(u64, u64)>,
-    now: LogicalTime,
-) -> Record {
     let transfer = Transfer { sample, created: now, used: now, done, ..Transfer::default() };
-    Record::Transfer(name, transfer.into())
+    [Record::Level(Level::NEWEST), Record::Transfer(name, transfer.into())]
 }
 
 impl Queue {

@@ -27,8 +27,8 @@ use crate::ops::transfer::{TransferChange, TransferStep};
 use crate::state::digest;
 use crate::state::transfers::{Transfer, Transfers};
 use crate::state::{
-    Body, ColdShelves, Header, Job, JobState, KeyHash, Pause, PersistedKey, PersistedSession,
-    PersistedTube, Queue, Record, RuleBook, Tallies,
+    Body, ColdShelves, Header, Job, JobState, KeyHash, PatternPauses, Pause, PersistedKey,
+    PersistedSession, PersistedTube, Queue, Record, RuleBook, Tallies,
 };
 
 /// How the new queue may differ from the damaged one because outcomes are unknown.
@@ -59,6 +59,7 @@ pub struct Remains {
     has_logged_rules: bool,
     credentials: CredentialBook,
     transfers: Transfers,
+    pattern_pauses: PatternPauses,
     /// The highest level that was found.
     level: Level,
     /// Maps each id that a tube has had in the damaged queue to its id in the new one.
@@ -103,6 +104,7 @@ impl Default for Remains {
             has_logged_rules: false,
             credentials: CredentialBook::default(),
             transfers: Transfers::default(),
+            pattern_pauses: PatternPauses::default(),
             level: Level::FIRST,
             tube_ids: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -157,6 +159,9 @@ impl Remains {
                 if *level >= Level::INHERITED_RULES {
                     self.rule_book.resume_inheriting();
                 }
+            }
+            Record::PatternPauses(pauses) if self.pattern_pauses.recorded().is_none() => {
+                self.pattern_pauses.clone_from(pauses);
             }
             Record::LastRun(tube, minute) => {
                 self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
@@ -310,6 +315,7 @@ impl Remains {
         let rules = rules.chain(last_runs).chain(credentials.map(Record::Credentials)).chain(level);
         let transfers =
             self.transfers.iter().map(|(name, row)| Record::Transfer(name.clone(), row.clone()));
+        let rules = rules.chain(self.pattern_pauses.recorded().map(Record::PatternPauses));
         std::iter::once(header).chain(tubes.map(tube)).chain(rules).chain(transfers)
     }
 
@@ -338,6 +344,14 @@ impl Remains {
                 for tube in tubes {
                     *self.pause_of(tube) = (*seconds > 0).then_some(pause);
                 }
+                Vec::new()
+            }
+            OperatorAction::PauseNew { pattern, seconds } => {
+                self.pattern_pauses.set(pattern, *seconds, now);
+                Vec::new()
+            }
+            OperatorAction::RaiseIds { next } => {
+                self.header.next.job = self.header.next.job.max(next.0);
                 Vec::new()
             }
             OperatorAction::Delete { .. }

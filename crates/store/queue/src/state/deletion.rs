@@ -86,7 +86,7 @@ impl<'a> Deletion<'a> {
             reserves: job.tallies.reserves,
             timeouts: job.tallies.timeouts,
             state: job.state_name(),
-            failure: job.failure.as_ref().map(|failure| failure.cause.reason()),
+            failure: job.failure.as_ref().filter(|it| it.is_of_rule()).map(|it| it.cause.reason()),
             by_operator: !matches!(deleter, Deleter::Client(_) | Deleter::LateWorker(..)),
             by,
             to_trash: matches!(deleter, Deleter::Trash(_)),

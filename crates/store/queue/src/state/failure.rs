@@ -29,10 +29,13 @@ pub enum FailureCause {
     JobExpired,
     /// It has come back from the last delivery that `max_deliveries` allows.
     TooManyDeliveries,
+    /// A worker or an operator has buried it. Such a record only adds the time and the worker: the job is counted and
+    /// retried like one without a record.
+    Buried,
 }
 
 impl FailureCause {
-    /// All causes, in the order of their discriminants.
+    /// All causes that rules count, in the order of their discriminants.
     pub const ALL: [Self; 4] =
         [Self::TtrExpired, Self::WorkerDisconnected, Self::JobExpired, Self::TooManyDeliveries];
 
@@ -43,11 +46,13 @@ impl FailureCause {
             Self::WorkerDisconnected => FailureReason::WorkerDisconnected,
             Self::JobExpired => FailureReason::JobExpired,
             Self::TooManyDeliveries => FailureReason::TooManyDeliveries,
+            Self::Buried => FailureReason::Buried,
         }
     }
 }
 
-/// Why a rule has buried or moved a job. The job keeps it until it is in `origin` without being buried.
+/// Why a job was buried or moved. The job keeps a rule's record until it is in `origin` without being buried, and that of a
+/// burial until it is kicked or moved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The original tube. It is a name, because the tube may end while the job is elsewhere.
@@ -63,6 +68,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Whether a rule has written it.
+    pub(crate) fn is_of_rule(&self) -> bool {
+        self.cause != FailureCause::Buried
+    }
+
     /// Its memory, bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let name = self.worker.as_deref().and_then(Peer::name).map_or(0, str::len);

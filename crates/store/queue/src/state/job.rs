@@ -300,7 +300,7 @@ impl Job {
 
     /// The group in which the job is counted, if it has a failure record and is not reserved.
     pub(crate) fn failure_group(&self) -> Option<FailureGroup> {
-        let failure = self.failure.as_deref()?;
+        let failure = self.failure.as_deref().filter(|it| it.is_of_rule())?;
         let is_buried = match self.state {
             JobState::Reserved { .. } => return None,
             state => matches!(state, JobState::Buried { .. }),

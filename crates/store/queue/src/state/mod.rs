@@ -68,6 +68,7 @@ pub(crate) use self::lapses::{Lapse, Lapses};
 use self::losses::Losses;
 pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
+pub use self::pause::{PAUSED_PATTERNS_MAX, PatternPauses};
 pub(crate) use self::pool::{PersistedPool, Pool, Shaped, Sharing};
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
@@ -92,6 +93,7 @@ pub struct Queue {
     pub(crate) returned: LogicalTime,
     /// When a change of rules has last put overdue jobs beyond their limit. No limit up to then counts as a failure.
     pub(crate) overrun_cut: Option<LogicalTime>,
+    pub(crate) pattern_pauses: PatternPauses,
     pub(crate) next: NextNumbers,
     pub(crate) totals: Totals,
     pub(crate) running_digest: RunningDigest,
@@ -184,6 +186,7 @@ impl Queue {
             clock: LogicalTime(0),
             returned: LogicalTime(0),
             overrun_cut: None,
+            pattern_pauses: PatternPauses::default(),
             next: NextNumbers {
                 job: 1,
                 tube: 1,

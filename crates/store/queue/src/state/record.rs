@@ -14,6 +14,7 @@ use super::failure::FailureGroup;
 use super::job::Job;
 use super::key::{KeyHash, PersistedKey};
 use super::member::PersistedMember;
+use super::pause::PatternPauses;
 use super::pool::PersistedPool;
 use super::rules::{PersistedPattern, Rollout};
 use super::running_digest::RunningDigest;
@@ -82,6 +83,8 @@ pub enum Record {
     Account(TubeId, Account),
     /// The total length of the bodies of a tube's cold jobs, if it has any. Without it, they are [counted](crate::ByteCount).
     ColdBytes(TubeId, u64),
+    /// The pauses of patterns, if there are any.
+    PatternPauses(PatternPauses),
 }
 
 /// The continuation in a record.

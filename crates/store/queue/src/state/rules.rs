@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use beanpole_protocol::{
-    TubeName, TubePattern, TubeRules, effective_rules, exemptions, rules_in_force,
+    TubeName, TubePattern, TubeRules, effective_rules, exemptions, has_rules, rules_in_force,
 };
 use serde::{Deserialize, Serialize};
 
@@ -176,7 +176,8 @@ impl RuleBook {
     fn places(&self, tube: &TubeName) -> impl Iterator<Item = usize> {
         let wildcards = self.names().len()..self.patterns.len();
         let matching = wildcards.filter(|at| self.patterns[*at].0.matches(tube.as_str()));
-        self.place_of_name(tube).into_iter().chain(matching)
+        let has_rules = has_rules(tube.as_str(), self.inherits);
+        self.place_of_name(tube).into_iter().chain(matching).filter(move |_| has_rules)
     }
 
     /// The most specific pattern that matches a tube.
@@ -196,7 +197,8 @@ impl RuleBook {
         rollout: Option<&Rollout>,
     ) -> Option<Arc<TubeRules>> {
         let pending = rollout
-            .filter(|it| it.reached.as_ref() < Some(tube) && it.pattern.matches(tube.as_str()));
+            .filter(|it| it.reached.as_ref() < Some(tube) && it.pattern.matches(tube.as_str()))
+            .filter(|_| has_rules(tube.as_str(), self.inherits));
         let key = (self.places(tube).collect::<Vec<_>>(), pending.is_some());
         if let Some(known) = self.combinations.get(&key) {
             return known.clone();

@@ -353,7 +353,7 @@ fn delivery_rules_and_scopes_need_level_4() {
     }
 }
 
-fn overrun_and_share() -> [(&'static str, Record); 3] {
+fn overrun_and_share() -> [(&'static str, Record); 4] {
     let record = |rule| {
         let part = rules_of("mail", &["rate=1/s", rule]);
         assert_eq!(part.level(), Level(6), "{rule}");
@@ -366,6 +366,12 @@ fn overrun_and_share() -> [(&'static str, Record); 3] {
     [
         ("overrun, and shared deliveries", record("overrun=10m")),
         ("shared workers", record("share=workers")),
+        ("pauses of patterns", {
+            let (mut pauses, all) =
+                (crate::PatternPauses::default(), TubePattern::new("*").unwrap());
+            pauses.set(&all, 60, LogicalTime(900));
+            Record::PatternPauses(pauses)
+        }),
         ("cut of an overrun", Record::OverrunCut(LogicalTime(900))),
     ]
 }

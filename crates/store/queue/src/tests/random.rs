@@ -234,6 +234,15 @@ impl World {
             12.. if queue.level() >= Level::HOLDING_RULE => OperatorAction::Release {
                 jobs: held.map(|(_, job)| *job).or(jobs.pop()).into_iter().collect(),
             },
+            11 if queue.level() >= Level::PATTERN_PAUSES && self.random.one_in(3) => {
+                OperatorAction::PauseNew {
+                    pattern: beanpole_protocol::TubePattern::new(
+                        self.random.pick(&["*", to.as_str()]),
+                    )
+                    .expect("a pattern"),
+                    seconds: self.random.pick(&[0, 1, 2]),
+                }
+            }
             0 => OperatorAction::Delete { jobs },
             1 | 2 => OperatorAction::Kick { jobs },
             3 | 4 => OperatorAction::Bury { jobs },

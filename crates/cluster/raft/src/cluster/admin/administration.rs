@@ -104,6 +104,7 @@ impl Cluster {
         is_repeatable: bool,
     ) -> Result<Reply, Refusal> {
         let mut answered = self.ask_leader(request, is_repeatable).await;
+        let mut may_have_begun = false;
         for _ in 0..ATTEMPTS_MAX {
             // An unresponsive leader may have died, in which case its successor continues the
             // change.
@@ -114,8 +115,12 @@ impl Cluster {
             if is_over {
                 break;
             }
+            may_have_begun |= is_repeatable && !matches!(answered, Err(Refusal::NoLeader));
             tokio::time::sleep(POLL).await;
             answered = self.ask_leader(request, is_repeatable).await;
+        }
+        if let Ok(Reply::JobsChanged(changed)) = &mut answered {
+            changed.is_lower_bound |= may_have_begun;
         }
         answered
     }

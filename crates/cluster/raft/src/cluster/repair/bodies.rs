@@ -52,8 +52,7 @@ async fn keep_burying(cluster: &Arc<Cluster>, mut lost: watch::Receiver<Vec<u64>
         let lost = lost.borrow_and_update().clone();
         for ids in lost.chunks(PAGE_MAX) {
             let selection = JobSelection { ids: ids.to_vec(), ..JobSelection::default() };
-            let step =
-                JobChangeRequest { selection, change: JobChange::Bury, after: None, limit: None };
+            let step = JobChangeRequest::new(selection, JobChange::Bury);
             let request = Request::ChangeJobs(step);
             drop(timeout(BURY_TIMEOUT, cluster.ask_leader_patiently(&request, true)).await);
         }

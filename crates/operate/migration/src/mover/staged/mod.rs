@@ -21,9 +21,9 @@ use roaring::RoaringTreemap;
 
 use self::index::Index;
 use self::pause::{Keeper, Pauses};
-use self::recognition::require_not_imported;
 use super::backoff::Backoff;
 use super::error::MoveError;
+use super::imported::Imports;
 use super::scan::{Key, Line, places};
 use super::source::{ATTEMPTS_MAX, Source};
 use crate::transfer::{
@@ -58,6 +58,7 @@ pub(super) struct Staged<'a> {
     keeper: Option<Keeper>,
     /// The fingerprints of the jobs that were published without their source.
     delivered: BTreeSet<u64>,
+    imports: Imports,
     too_big: RoaringTreemap,
     /// The boot time at which those are forgotten.
     too_big_until: Duration,
@@ -94,6 +95,7 @@ impl<'a> Staged<'a> {
             pauses: Pauses::default(),
             keeper: None,
             delivered: BTreeSet::new(),
+            imports: Imports::default(),
             too_big: RoaringTreemap::new(),
             too_big_until: Duration::ZERO,
             refused: BTreeMap::new(),
@@ -126,7 +128,8 @@ impl<'a> Staged<'a> {
         named: Option<&str>,
     ) -> Result<(), MoveError> {
         self.pauses = Pauses::default();
-        require_not_imported(source, self.target)?;
+        self.imports = Imports::check(source, self.target)?;
+        self.target.raise_ids_above(source.stats.number("total-jobs"))?;
         // Opening the same transfer again would take it back from a newer command.
         if self.transfer.name != source.transfer_name(chosen) {
             self.former.insert(self.transfer.name.clone());

@@ -2,14 +2,13 @@
 //!
 //! A restart changes a server's id and lets it reuse job ids, so the evidence can be ambiguous. No decision may lose a job.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::batch;
 use crate::mover::error::MoveError;
 use crate::mover::source::Source;
-use crate::transfer::unconfirmed::{fingerprint, hash_of};
-use crate::transfer::{Target, imported};
-use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, TransferStatus};
+use crate::transfer::unconfirmed::hash_of;
+use beanpole_protocol::admin::{StagingJob, TransferStatus};
 
 /// What a server has under the id of a staged job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,26 +82,6 @@ pub(super) fn relation_to_own(
         true => Ok(Relation::Source),
         false => relation(source, transfer, jobs),
     }
-}
-
-/// Fails if `source` has a job of a binlog that was imported into `target`.
-pub(in crate::mover) fn require_not_imported(
-    source: &mut Source,
-    target: &Target<'_>,
-) -> Result<(), MoveError> {
-    let marks = BTreeSet::from_iter(imported::marks(target)?);
-    let ids = Vec::from_iter(marks.iter().map(|(id, _)| *id));
-    for ids in ids.chunks(STAGING_ITEMS_MAX) {
-        let marked = inspect(source, ids, |at, peeked| {
-            let (stats, body) = peeked?;
-            let mark = (ids[at], fingerprint(ids[at], stats.text("tube"), hash_of(&body)));
-            marks.contains(&mark).then_some(ids[at])
-        })?;
-        if let Some(id) = marked.into_iter().flatten().next() {
-            return Err(MoveError::Imported(id));
-        }
-    }
-    Ok(())
 }
 
 pub(super) fn has_same_id(source: &Source, transfer: &str) -> bool {

@@ -192,6 +192,7 @@ impl Staged<'_> {
                 tally.gone += 1;
                 continue;
             };
+            self.imports.require_new(&stats)?;
             turn.source.warn_of_dead_letter(&stats);
             let mut job = batch::described(&stats);
             if !self.is_leftover(job.id) {
@@ -202,6 +203,9 @@ impl Staged<'_> {
             found.push(Found { key: *key, stats });
         }
         self.require_undelivered(&jobs)?;
+        // A server does not tell its highest id, and counts its jobs only since its start.
+        let later = turn.source.stats.number("total-jobs");
+        self.target.raise_ids_above(ids.iter().max().map_or(0, |id| id.saturating_add(later)))?;
         // A frozen target would stage the batch when it thaws. If the command has ended by then, the next one cannot know that
         // no delete has followed, and publishes the jobs that workers have finished meanwhile.
         self.target.wait_until_available()?;

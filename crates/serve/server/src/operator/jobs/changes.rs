@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use super::listing::WALK_LIMIT;
 use crate::operator::state::Operator;
-use crate::operator::tube_row::Listing;
-use crate::operator::visible::Visible;
+use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobState, JobsChanged, PauseRequest, PutRequest,
-    Reply, Request,
+    CHANGE_START, JobChange, JobChangeRequest, JobSelection, JobState, JobsChanged, MovedJobs,
+    PutRequest, Reply, Request,
 };
-use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{
     Body, CommandStart, JobId, JobWalk, LogicalTime, OperatorAction, OperatorOutcome, Take,
 };
@@ -22,23 +20,20 @@ const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a job needs beside its body, bytes, until the queue counts it.
 const JOB_BYTES: u64 = 512;
 
-/// As `after`: the step changes nothing, and returns the cursor at which the command starts.
-const START: &str = "start";
-
 /// The request for the first cursor of a bulk command.
 fn start_request(step: &JobChangeRequest) -> Request {
-    Request::ChangeJobs(JobChangeRequest { after: Some(START.to_owned()), ..step.clone() })
+    Request::ChangeJobs(JobChangeRequest { after: Some(CHANGE_START.to_owned()), ..step.clone() })
 }
 
 /// Whether a request may be carried out twice. Asking for the first cursor changes nothing, even for a copy.
 fn is_repeatable(request: &Request) -> bool {
     let is_start =
-        matches!(request, Request::ChangeJobs(step) if step.after.as_deref() == Some(START));
+        matches!(request, Request::ChangeJobs(step) if step.after.as_deref() == Some(CHANGE_START));
     is_start || request.properties().is_repeatable
 }
 
 /// The most jobs or tubes that change in one step.
-const STEP_MAX: usize = 1000;
+pub(super) const STEP_MAX: usize = 1000;
 
 /// The most bytes of bodies that are copied in one step, and one body more.
 const COPIED_BYTES_MAX: u64 = 1 << 20;
@@ -54,16 +49,6 @@ impl Operator {
         mut request: Request,
         operator: Option<String>,
     ) -> Result<Reply, Refusal> {
-        let is_retry = matches!(
-            &request,
-            Request::ChangeJobs(JobChangeRequest { change: JobChange::Retry { .. }, .. })
-        );
-        if !is_retry
-            && matches!(&request, Request::ChangeJobs(step) if step.selection.failed.is_some())
-        {
-            // No precondition checks this condition.
-            return Err(Refusal::Request("only a retry can select failed jobs".to_owned()));
-        }
         if let Request::ChangeJobs(step) = &mut request
             && step.after.is_none()
         {
@@ -87,7 +72,7 @@ impl Operator {
         request: &JobChangeRequest,
         operator: Option<&str>,
     ) -> Result<Reply, Refusal> {
-        let JobChangeRequest { selection, change, after, limit } = request;
+        let JobChangeRequest { selection, change, after, limit, .. } = request;
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
         let states = changed_states(change, &selection.states);
@@ -99,24 +84,27 @@ impl Operator {
             selection.failed.get_or_insert_default();
         }
         self.member.require_applied().await?;
-        let cursor = after.as_deref().filter(|after| *after != START).map(split_cursor);
+        let cursor = after.as_deref().filter(|after| *after != CHANGE_START).map(split_cursor);
         let mut walk = self.begin_walk(&selection, cursor.map(|(position, _)| position))?;
         let now = || self.member.read(|queue, _| queue.command_start());
         let start = cursor.and_then(|(_, start)| start).unwrap_or_else(now);
         let most = limit.map_or(STEP_MAX, |limit| STEP_MAX.min(limit.get() as usize));
-        let mut changed = 0;
-        if after.as_deref() != Some(START) {
+        walk.keep_to(start);
+        let mut result = JobsChanged::default();
+        if after.as_deref() != Some(CHANGE_START) {
             let jobs = self.select(&mut walk, change, most).await?;
             let precondition = walk.precondition(start);
-            changed = change_all(change, &jobs, |action| {
+            result.jobs = change_all(change, &jobs, |action| {
                 self.member.operate(operator, action, Some(&precondition))
             })
             .await?;
+            result.moved = matches!(change, JobChange::MoveTo(_)).then(|| MovedJobs {
+                ids: jobs.iter().map(|id| id.0).collect(),
+                as_of: joined_cursor(&walk.start_of_ids(), now()),
+            });
         }
-        let next = walk
-            .next()
-            .map(|position| format!("{position}@{}:{}", start.time.0, start.next_burial));
-        Ok(Reply::JobsChanged(JobsChanged { jobs: changed, looked_at: walk.looked_at(), next }))
+        let next = walk.next().map(|position| joined_cursor(&position, start));
+        Ok(Reply::JobsChanged(JobsChanged { looked_at: walk.looked_at(), next, ..result }))
     }
 
     /// Selects the jobs of one step, at most `most`, and waits for the memory that they need.
@@ -164,51 +152,6 @@ impl Operator {
             return Err(no_capacity("the disk and the job memory are full"));
         }
         Ok(jobs)
-    }
-
-    /// Pauses tubes, or ends their pauses.
-    pub(in crate::operator) async fn pause(
-        &self,
-        request: &PauseRequest,
-    ) -> Result<Reply, Refusal> {
-        let PauseRequest { tubes, seconds } = request;
-        let pattern =
-            TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
-        let (mut names, mut changed) = (Vec::new(), 0);
-        self.member.require_applied().await?;
-        let listing =
-            self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
-        self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
-        let is_unknown = names.is_empty();
-        if is_unknown {
-            names.extend(pattern.name());
-        }
-        for tubes in names.chunks(STEP_MAX) {
-            let (tubes, seconds) = (tubes.to_vec(), *seconds);
-            let outcome =
-                self.member.operate(None, OperatorAction::Pause { tubes, seconds }, None).await?;
-            if outcome.lacks_room && pattern.name().is_some() {
-                return Err(tube_limit(pattern.as_str()));
-            }
-            changed += outcome.changed;
-        }
-        let (tubes, are, were) =
-            if changed == 1 { ("tube", "is", "was") } else { ("tubes", "are", "were") };
-        let mut text = match seconds {
-            0 => format!("{changed} paused {tubes} {were} resumed"),
-            &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
-            _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
-        };
-        if *seconds > 0 && pattern.name().is_none() {
-            text += ". A pattern covers only the tubes that exist now, and an empty tube may not exist: pause each \
-                     tube or pool that must stop by its name";
-        }
-        if is_unknown && changed > 0 {
-            text += &format!(
-                ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
-            );
-        }
-        Ok(Reply::Done { text })
     }
 
     /// Puts a job, also in the place of another.
@@ -283,6 +226,10 @@ async fn change_all<F: Future<Output = Result<OperatorOutcome, Refusal>>>(
     Ok(changed)
 }
 
+fn joined_cursor(position: &str, start: CommandStart) -> String {
+    format!("{position}@{}:{}", start.time.0, start.next_burial)
+}
+
 /// Splits a cursor into the position of the walk and the start of the command. A
 /// malformed cursor is returned whole, for the walk to reject.
 fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
@@ -299,7 +246,7 @@ fn no_capacity(cause: &str) -> Refusal {
     Refusal::Request(format!("no capacity for more jobs: {cause}"))
 }
 
-fn tube_limit(tube: &str) -> Refusal {
+pub(super) fn tube_limit(tube: &str) -> Refusal {
     Refusal::Request(format!(
         "cannot create tube {tube}: the tube limit is reached. Raise it with `beanpole cluster limits`"
     ))
@@ -348,12 +295,7 @@ mod tests {
         assert!(matches!(deposed_after(0, &copy).await, Refusal::Moved));
         assert!(matches!(deposed_after(1, &copy).await, Refusal::Uncertain));
         assert!(matches!(deposed_after(1, &JobChange::Kick).await, Refusal::Moved));
-        let step = JobChangeRequest {
-            selection: JobSelection::default(),
-            change: copy,
-            after: None,
-            limit: None,
-        };
+        let step = JobChangeRequest::new(JobSelection::default(), copy);
         assert!(is_repeatable(&start_request(&step)));
         assert!(!is_repeatable(&Request::ChangeJobs(step)));
     }

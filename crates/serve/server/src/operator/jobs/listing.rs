@@ -67,7 +67,7 @@ impl Operator {
             }
             _ => self.sorted_page(request, is_newest_first, visible, length).await?,
         };
-        let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
+        let mut jobs = self.statuses(&ids, selection).await;
         // A job can move between the walk and the reading of its body.
         jobs.retain(|job| visible.has(&job.tube));
         fit_into_message(&mut jobs);
@@ -182,9 +182,9 @@ impl Operator {
     }
 
     /// How these jobs are, without those that are gone.
-    async fn statuses(&self, ids: &[JobId], searched: Option<&str>) -> Vec<JobStatus> {
+    async fn statuses(&self, ids: &[JobId], selection: &JobSelection) -> Vec<JobStatus> {
         let (mut jobs, mut ids) = (Vec::new(), ids.iter().copied());
-        let searched = searched.map(BodySearch::new);
+        let searched = BodySearch::of(selection).zip(selection.contains.as_deref());
         while ids.len() > 0 {
             let next = |queue: &Queue, now| next_statuses(queue, &mut ids, searched.as_ref(), now);
             jobs.extend(self.member.read_jobs(next).await);
@@ -237,7 +237,7 @@ fn newest_first(queue: &Queue, id: JobId, job: &Job) -> Place {
 fn next_statuses(
     queue: &Queue,
     ids: &mut impl Iterator<Item = JobId>,
-    searched: Option<&BodySearch>,
+    searched: Option<&(BodySearch, &str)>,
     now: LogicalTime,
 ) -> Vec<JobStatus> {
     let (mut jobs, mut read) = (Vec::new(), 0);
@@ -293,8 +293,9 @@ fn job_status(queue: &Queue, (id, job): (JobId, &Job), body: &[u8], now: Logical
     }
 }
 
-fn first_match(body: &[u8], text: &BodySearch) -> Option<BodyMatch> {
-    let (found, escaped) = text.find(body)?;
+fn first_match(body: &[u8], (search, text): &(BodySearch, &str)) -> Option<BodyMatch> {
+    let place = search.find(body)?;
+    let (found, escaped) = (place.start, str::from_utf8(&body[place]).ok().filter(|it| it != text));
     let is_inside_character = |at: &usize| body.get(*at).is_some_and(|byte| byte & 0xC0 == 0x80);
     let start = (found.saturating_sub(MATCH_CONTEXT_BYTES)..found)
         .find(|at| !is_inside_character(at))

@@ -10,7 +10,7 @@ use crate::operator::state::{Operator, SLICE_PAUSE};
 use crate::operator::visible::Visible;
 use beanpole_coordination::schedule::{Schedule, minute_of};
 use beanpole_protocol::TubeRule;
-use beanpole_protocol::admin::{Reply, Request, RulesChange};
+use beanpole_protocol::admin::{Reply, Request, RulesChange, TRASH_PREFIX};
 use beanpole_queue::{Level, Part, Queue};
 use beanpole_raft::{Refusal, until};
 
@@ -66,6 +66,13 @@ impl Operator {
                 change.pattern
             );
             return Err(Refusal::Request(why));
+        }
+        if change.pattern.starts_with(TRASH_PREFIX)
+            && change.values.values().any(|it| !it.is_empty())
+        {
+            let why =
+                "no rule applies to the trash, so that its jobs come back as they were deleted";
+            return Err(Refusal::Request(why.to_owned()));
         }
         let _no_other_change = self.changing_rules.lock().await;
         self.member.require_applied().await?;

@@ -2,8 +2,10 @@
 
 use crate::operator::state::Operator;
 use beanpole_protocol::TubeName;
-use beanpole_protocol::admin::{Reply, Request, STAGING_ITEMS_MAX, StagingReply, StagingRequest};
-use beanpole_queue::{OperatorAction, TransferStep};
+use beanpole_protocol::admin::{
+    RAISED_ID_MAX, Reply, Request, STAGING_ITEMS_MAX, StagingReply, StagingRequest,
+};
+use beanpole_queue::{JobId, OperatorAction, TransferStep};
 use beanpole_raft::Refusal;
 
 impl Operator {
@@ -12,7 +14,7 @@ impl Operator {
         request: StagingRequest,
     ) -> Result<Reply, Refusal> {
         // A command acts on these answers, so none may be stale. The leader sees to that for a step.
-        if !matches!(request, StagingRequest::Step { .. }) {
+        if !matches!(request, StagingRequest::Step { .. } | StagingRequest::RaiseIds { .. }) {
             self.member.require_current().await?;
         }
         Ok(Reply::Staging(match request {
@@ -24,6 +26,9 @@ impl Operator {
             },
             StagingRequest::Related { sample } => StagingReply::Related {
                 transfers: self.member.read(|queue, _| queue.related_transfers(&sample)),
+            },
+            StagingRequest::Imports => StagingReply::Imports {
+                samples: self.member.read(|queue, _| queue.import_samples()),
             },
             StagingRequest::Uncovered { mut tubes } => {
                 tubes.truncate(STAGING_ITEMS_MAX);
@@ -43,6 +48,11 @@ impl Operator {
         &self,
         request: &StagingRequest,
     ) -> Result<Reply, Refusal> {
+        if let StagingRequest::RaiseIds { next } = *request {
+            let action = OperatorAction::RaiseIds { next: JobId(next.min(RAISED_ID_MAX)) };
+            self.member.operate(None, action, None).await?;
+            return Ok(Reply::Staging(StagingReply::Raised));
+        }
         let step = TransferStep::new(request, self.server.job_size_max().into())
             .map_err(|why| Refusal::Request(format!("invalid request: {why}")))?;
         let answer = || self.member.read(|queue, _| queue.answer_step(&step));

@@ -10,8 +10,8 @@ use crate::operator::state::{Operator, SLICE_PAUSE, page_length};
 use crate::operator::tube_row::{Listing, PoolWaits, TubeRow, hold_of};
 use crate::operator::visible::Visible;
 use beanpole_protocol::admin::{
-    HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, PoolView, Reply, TubeSort, TubeStatus, TubesPage,
-    TubesRequest, WAITS_MAX, WorkerStatus, WorkersPage,
+    HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, PAUSED_NAMES_MAX, PoolView, Reply, TubeSort, TubeStatus,
+    TubesPage, TubesRequest, WAITS_MAX, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{Hold, LogicalTime, Peer, Queue, SessionId, TubeStats, Worker};
@@ -43,15 +43,27 @@ impl Operator {
         pools: Option<&PoolView>,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
-        let pattern = pattern_of(&request.pattern)?;
+        let folded =
+            request.ignores_case.then(|| pattern_of(&request.pattern.to_ascii_lowercase()));
+        let folded = folded.transpose()?;
+        let pattern = pattern_of(if folded.is_some() { "*" } else { &request.pattern })?;
         let length = page_length(request.limit);
         let after = request.after.as_deref().map(rank_of).transpose()?;
         // Later pages by name look at their own tubes only, or a list of all would take quadratic time.
         let (behind, most) = match (&after, request.sort) {
-            (Some((_, name)), TubeSort::Name) => (Some(name.clone()), length + 1),
+            (Some((_, name)), TubeSort::Name) if folded.is_none() => {
+                (Some(name.clone()), length + 1)
+            }
             _ => (None, usize::MAX),
         };
-        let mut matching = 0;
+        let (mut matching, mut paused) = (0, Vec::new());
+        if after.is_none() && *visible == Visible::All {
+            self.member.read(|queue, now| {
+                let patterns =
+                    queue.pattern_pauses().patterns(now).filter(|it| it.overlaps(&pattern));
+                paused.extend(patterns.take(PAUSED_NAMES_MAX).map(ToString::to_string));
+            });
+        }
         // One more than a page tells whether there is another.
         let mut page: BTreeMap<Rank, TubeRow> = BTreeMap::new();
         let mut listing =
@@ -60,7 +72,15 @@ impl Operator {
             listing.pool_waits = self.pool_waits().await;
         }
         self.each_tube_named(&listing, behind, most, |tube| {
+            let name = tube.stats.name.as_str();
+            if folded.as_ref().is_some_and(|it| !it.matches(&name.to_ascii_lowercase())) {
+                return;
+            }
             matching += u64::from(after.is_none());
+            if after.is_none() && tube.stats.pause_time_left > 0 && paused.len() < PAUSED_NAMES_MAX
+            {
+                paused.push(name.to_owned());
+            }
             let rank = (Reverse(tube.value(request.sort)), tube.stats.name.clone());
             let end = page.last_key_value().filter(|_| page.len() > length);
             if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
@@ -81,7 +101,7 @@ impl Operator {
         if tubes.is_empty() && after.is_none() && pools == Some(&PoolView::Folded) {
             tubes.extend(self.dropped_tube(&listing));
         }
-        Ok(Reply::Tubes(TubesPage { tubes, matching, next }))
+        Ok(Reply::Tubes(TubesPage { tubes, matching, paused, next }))
     }
 
     /// The queue knows only the wait of the tube whose turn is next, which hides one that is far behind.

@@ -345,7 +345,9 @@ fn is_kept_when_excluded(part: &BatchPart) -> bool {
             | BatchPart::Operator {
                 action: OperatorAction::Put { .. }
                     | OperatorAction::Transfer(_)
-                    | OperatorAction::Pause { .. },
+                    | OperatorAction::Pause { .. }
+                    | OperatorAction::PauseNew { .. }
+                    | OperatorAction::RaiseIds { .. },
                 ..
             }
     )

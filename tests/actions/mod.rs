@@ -1,0 +1,5 @@
+//! An operator's action changes the jobs that its question described, happens once, and says what happened.
+
+mod bulk_tests;
+mod scene;
+mod single_tests;
