@@ -60,6 +60,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "TRANSFER", conflicts_with_all = ["dry_run", "to"])]
     resume: Option<String>,
 
+    /// Move jobs even if they seem to be from a binlog that was imported into the cluster
+    #[arg(long, conflicts_with = "to")]
+    allow_duplicates: bool,
+
     #[arg(long, short, help = NEEDLESS_YES_HELP)]
     yes: bool,
 }
@@ -97,6 +101,7 @@ impl Arguments {
             member: member.as_ref(),
             follows: self.follow,
             resumes: self.resume.as_deref(),
+            allows_duplicates: self.allow_duplicates,
             routes: routes.as_ref(),
         };
         if !self.dry_run {

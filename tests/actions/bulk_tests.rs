@@ -65,8 +65,12 @@ impl Case {
 
     /// Puts delayed jobs, which no action selects.
     fn put(client: &mut Client, jobs: u64) -> Vec<String> {
-        client.send("put 0 3600 600 1\r\nx\r\n".repeat(jobs as usize).as_bytes()).unwrap();
-        (0..jobs).map(|_| client.reply_line().unwrap().replace("INSERTED ", "")).collect()
+        client
+            .send("put 0 3600 600 1\r\nx\r\n".repeat(jobs as usize).as_bytes())
+            .expect("the member answers");
+        (0..jobs)
+            .map(|_| client.reply_line().expect("the member answers").replace("INSERTED ", ""))
+            .collect()
     }
 
     /// Brings jobs into the state that the action selects.
@@ -78,9 +82,14 @@ impl Case {
                 _ => format!("touch {id}"),
             };
             let commands = ids.iter().map(|id| format!("reserve-job {id}\r\n{}\r\n", then(id)));
-            client.send(String::from_iter(commands).as_bytes()).unwrap();
+            client.send(String::from_iter(commands).as_bytes()).expect("the member answers");
             for _ in 0..2 * ids.len() {
-                assert!(!client.reply(crate::support::PATIENCE).unwrap().starts_with(b"NOT_FOUND"));
+                assert!(
+                    !client
+                        .reply(crate::support::PATIENCE)
+                        .expect("the member answers")
+                        .starts_with(b"NOT_FOUND")
+                );
             }
         }
     }
@@ -166,5 +175,34 @@ fn a_failover_changes_no_job_twice_and_the_result_says_what_is_known() {
         println!("| {} | {:?} | {changed} | {said} |", case.name, case.interface);
         // That frees the reserved jobs, whose number has a limit.
         drop(client);
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_job_that_was_reserved_at_the_question_is_not_taken_unless_the_question_said_so() {
+    let mut scene = Scene::new();
+    for (tube, filter, changed) in
+        [("a", "--contains x", 1), ("b", "--id IDS", 1), ("c", "", 2), ("d", "console", 0)]
+    {
+        let mut client = scene.client(tube);
+        let ids = Case::put(&mut client, 2);
+        client.expect_prefix(&format!("reserve-job {}", ids[1]), "RESERVED");
+        let (question, asked) = match filter {
+            "console" => {
+                scene.open(&format!("/act?do=move&to=e&job={}", ids.join("&job=")), "/act")
+            }
+            _ => scene.type_in(
+                format!("tube clear {tube} {}", filter.replace("IDS", &ids.join(","))).trim(),
+            ),
+        };
+        client.expect(&format!("release {} 0 3600", ids[1]), "RELEASED");
+        let result = question.confirm(&scene.visitor);
+        assert_eq!(
+            2 - figure(&mut client, tube, "current-jobs-delayed"),
+            changed,
+            "{filter}: {result}"
+        );
+        assert_eq!(asked.contains("that workers give back"), changed == 2, "{asked}");
     }
 }

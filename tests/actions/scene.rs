@@ -7,7 +7,9 @@ use tempfile::TempDir;
 
 use crate::console::{Form, Visitor, flags};
 use crate::metrics::member_port;
-use crate::support::{Client, Cluster, ClusterOptions, Machine, cluster_options, PATIENCE, wait_until};
+use crate::support::{
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, cluster_options, wait_until,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Interface {
@@ -32,9 +34,9 @@ pub(super) enum Question {
 
 impl Scene {
     pub(super) fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let options = ClusterOptions { flags: flags(dir.path()), ..cluster_options() };
-        let mut cluster = Cluster::start_with(options).unwrap();
+        let mut cluster = Cluster::start_with(options).expect("it starts");
         let leader = cluster.leader();
         let member = cluster.follower_beside(leader);
         let visitor = Visitor::new(member_port(&cluster, member));
@@ -52,13 +54,13 @@ impl Scene {
             let running = scope.spawn(|| action(visitor));
             while !has_begun() && !running.is_finished() {}
             self.cluster.kill(leader);
-            running.join().unwrap()
+            running.join().expect("the action does not panic")
         });
         self.cluster.restart(leader);
         self.cluster.wait_in_step();
         if self.cluster.leader() == self.member {
             let transfer = format!("cluster transfer {}", self.cluster.id(leader));
-            assert!(self.command(&transfer).output().unwrap().status.success());
+            assert!(self.command(&transfer).output().expect("it runs").status.success());
         }
         result
     }
@@ -78,10 +80,11 @@ impl Scene {
         let command = self.command(line);
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let line = Vec::from_iter(words.map(|it| format!("'{}'", it.display()))).join(" ");
-        std::fs::write(self.host.path("log"), "").unwrap();
+        std::fs::write(self.host.path("log"), "").expect("the directory is writable");
         let mut script = Command::new("script");
         script.args(["-qfec", &line]).arg(self.host.path("log"));
-        let child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let child =
+            script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux has it");
         wait_until("the question", PATIENCE, || self.host.log().contains("[y/N]"));
         (Question::Typed(child), self.host.log())
     }
@@ -98,9 +101,10 @@ impl Question {
     pub(super) fn confirm(self, visitor: &Visitor) -> String {
         match self {
             Self::Typed(mut child) => {
-                let mut input = child.stdin.take().unwrap();
-                writeln!(input, "y").unwrap();
-                String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
+                let mut input = child.stdin.take().expect("it is piped");
+                writeln!(input, "y").expect("it reads");
+                String::from_utf8(child.wait_with_output().expect("it runs").stdout)
+                    .expect("it is text")
             }
             Self::Shown(action, form) => visitor.result_of(action, &form.to_string()),
         }
@@ -115,7 +119,7 @@ impl Question {
 
 /// A number in the statistics of a tube, which is 0 if the tube does not exist.
 pub(super) fn figure(client: &mut Client, tube: &str, key: &str) -> u64 {
-    let stats = client.ask(&format!("stats-tube {tube}")).unwrap();
+    let stats = client.ask(&format!("stats-tube {tube}")).expect("the member answers");
     let value = stats.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(": "));
-    value.map_or(0, |it| it.parse().unwrap())
+    value.map_or(0, |it| it.parse().expect("a number"))
 }

@@ -10,7 +10,7 @@ const PUT_FAILOVERS: u64 = 3;
 impl Scene {
     #[track_caller]
     fn output(&self, line: &str) -> String {
-        let ended = run_to_end(&mut self.command(line)).unwrap();
+        let ended = run_to_end(&mut self.command(line)).expect("it ends");
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
         ended.stdout
     }
@@ -47,7 +47,7 @@ fn a_form_that_is_sent_twice_during_a_failover_acts_once_or_says_that_it_does_no
         let results = scene.with_failover(|| true, |it| [question.confirm(it), again.confirm(it)]);
         let is_unknown = results.each_ref().map(|it| it.contains("The outcome is unknown"));
         let times = match name {
-            "rules" => scene.output("tube show rules").contains("max_jobs=7").into(),
+            "rules" => scene.output("tube show rules").contains("max_jobs  7").into(),
             "pause" => figure(&mut scene.client("x"), name, key) / 3600,
             _ => figure(&mut scene.client("x"), if name == "edit" { "edited" } else { name }, key),
         };
@@ -81,7 +81,7 @@ fn a_put_of_the_command_line_is_never_repeated_after_a_failover() {
 fn a_command_that_sets_something_survives_a_failover_and_can_be_repeated() {
     let mut scene = Scene::new();
     for (line, look, words) in [
-        ("tube set mail max_jobs=7", "tube show mail", "max_jobs=7"),
+        ("tube set mail max_jobs=7", "tube show mail", "max_jobs  7"),
         ("tube pause m* --for 1h", "tube list --json", r#""paused":["m*"]"#),
         ("tube resume m*", "tube list --json", r#""matching":1,"next""#),
         ("cluster limits --tubes 777", "cluster limits", "777"),
@@ -99,6 +99,12 @@ fn a_command_that_sets_something_survives_a_failover_and_can_be_repeated() {
         scene.output(&format!("cluster transfer {id}"));
         assert_eq!(scene.cluster.leader(), scene.member);
     }
+    let other = scene.cluster.follower_beside(scene.member);
+    let remove = format!("cluster remove {}", scene.cluster.id(other));
+    scene.output(&remove);
+    let again = run_to_end(&mut scene.command(&remove)).unwrap();
+    println!("| {remove}, repeated | {} |", again.stdout.trim());
+    assert_eq!(scene.cluster.status(scene.member).unwrap().members.len(), 2, "{again:?}");
 }
 
 #[test]

@@ -44,6 +44,7 @@ fn a_pause_of_a_pattern_says_that_it_covers_new_tubes() {
         "1 paused tube was resumed, and new tubes that match * are not paused\n"
     );
     assert_eq!(host.output("tube pause default"), "1 tube is paused until resumed\n");
+    expect_words(&host, "tube pause def* --for 1h", "Longer pauses that this has shortened: 1");
 }
 
 #[test]

@@ -56,18 +56,26 @@ fn undo_takes_only_the_jobs_of_its_action() {
         put(&mut server, tube, b"hello").expect("it is served");
     }
     assert!(ann.get("/act?do=delete&tube=mail").body.contains("You can undo this."));
-    assert!(confirm("/act?do=delete&tube=mail").contains("/act?undo=1"));
+    let done = confirm("/act?do=delete&tube=mail");
+    let undo = format!(
+        "/act?undo={}",
+        done.split("/act?undo=").nth(1).and_then(|it| it.split('"').next()).expect(&done)
+    );
     // Job 4 is restored and deleted on purpose, job 5 is deleted later, and job 6 is put there.
     put(&mut server, "mail", b"poison").expect("it is served");
     for form in ["do=move&job=4&to=mail", "do=delete&job=4&job=5"] {
         act(&ann, form);
     }
     put(&mut server, "trash.mail", b"hello").expect("it is served");
-    assert!(confirm("/act?undo=1").contains("Done: 2 jobs"));
+    assert!(confirm(&undo).contains("Done: 2 jobs"));
     let (mail, trash) = ("mail", "trash.mail");
     assert_eq!([1, 2, 3, 4, 5, 6].map(&mut tube_of), [trash, mail, mail, trash, trash, trash]);
-    assert!(confirm("/act?undo=1").contains("Done: 0 jobs"));
+    assert!(confirm(&undo).contains("Done: 0 jobs"));
     assert!(ann.get("/act?do=delete&tube=trash.mail").body.contains("This cannot be undone."));
+    let (_other, port) = guarded(dir.path());
+    let bob = Visitor::new(port);
+    bob.post("/put", "tube=mail&body=x");
+    assert_eq!(bob.get(&undo).status, 404, "no later console gives that number to another action");
 }
 
 #[test]
@@ -79,11 +87,16 @@ fn a_clear_takes_a_job_that_a_worker_gives_back_but_none_that_arrives() {
         put(&mut server, tube, b"hello").expect("it is served");
     }
     worker.expect_prefix("reserve-job 2", "RESERVED");
-    let question = ann.get("/act?do=purge&tube=mail").body;
-    assert!(question.contains("Purge 2 jobs from mail?"), "{question}");
+    let delete = ann.get("/act?do=delete&tube=mail").body;
     worker.expect("release 2 0 0", "RELEASED");
     act(&ann, "do=move&job=1&to=mail");
     put(&mut server, "mail", b"hello").expect("it is served");
+    let purge = delete.split("\">Purge permanently").next().and_then(|it| it.rsplit('"').next());
+    let question = ann.get(&purge.expect("a link").replace("&#38;", "&")).body;
+    assert!(
+        question.contains("Purge 2 jobs from mail?") && question.contains("includes reserved"),
+        "{question}"
+    );
     assert!(act(&ann, &Form::of(&question, "/act").to_string()).contains("Done: 2 jobs"));
     let exist =
         [1, 2, 3, 4].map(|id| worker.ask(&format!("peek {id}")).expect("a reply") != "NOT_FOUND");

@@ -144,6 +144,9 @@ fn editing_a_job_does_not_undo_concurrent_changes() {
     assert!(again.contains("Save and kick"), "{again}");
     scene.submit("/put", &Form::of(&again, "/put"), 303);
     assert_eq!(scene.ask("peek 3"), "FOUND 3 5\r\nnewer");
+    let form = scene.form("/put?id=3&mend=1", "/put").with("body", "newest");
+    act(&scene.visitor, "do=delete&job=3");
+    assert!(scene.submit("/put", &form, 409).contains("deleted while you were editing"));
 }
 
 #[test]
@@ -213,11 +216,19 @@ fn a_refused_form_comes_back_with_its_values_and_the_message_beside_the_field() 
             "Scheduled job TTR",
         ),
         ("/pause?tubes=mail", "/pause", ("tubes", "mail"), ("seconds", "soon", "1h"), "Duration"),
+        ("/pause?tubes=mail", "/pause", ("tubes", "mail"), ("seconds", "0", "1h"), "at least 1s"),
+        (
+            "/act?do=move&tube=mail",
+            "/act",
+            ("count", "1"),
+            ("to", "mail", "old"),
+            "in this tube already",
+        ),
         ("/put?tube=mail", "/put", ("body", "typed"), ("tube", "a b", "mail"), "<code>a b</code>"),
         (
             "/act?do=move&tube=mail",
             "/act",
-            ("count", "2"),
+            ("count", "1"),
             ("to", "-x", "other"),
             "<code>-x</code>",
         ),

@@ -164,4 +164,5 @@ fn a_move_recognizes_any_job_of_an_imported_binlog() {
     scene.expect(&format!("move --from {address}"), 1, "a binlog that was imported");
     scene.expect("cluster status", 0, "jobs 2000,");
     scene.target.client(0).expect("peek 777", "NOT_FOUND");
+    scene.expect(&format!("move --from {address} --allow-duplicates"), 0, "Moved: 3.");
 }

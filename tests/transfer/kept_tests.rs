@@ -56,7 +56,8 @@ fn a_saved_id_names_no_other_job_even_after_a_restart_of_both_servers() {
 fn the_advised_command_keeps_the_other_permissions() {
     let ((member, _server), (mut old, address)) =
         (Machine::created(""), source(Target::Beanpole, None).unwrap());
-    member.invite("--agent app --allow put=* work=mail,video look=mail");
+    let many = Vec::from_iter((0..50).map(|it| format!("t{it}"))).join(",");
+    member.invite(&format!("--agent app --allow put={many} work=mail,video look=mail"));
     let mut client = old.connect();
     client.expect("use reports", "USING reports");
     put(&mut client, "a", (1, 0), 0);

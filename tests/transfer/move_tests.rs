@@ -493,7 +493,7 @@ fn a_delay_does_not_grow_while_a_move_waits_for_its_target() {
     std::thread::sleep(std::time::Duration::from_secs(8));
     scene.trap.release(true);
     assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
-    let stats = scene.target.client(0).expect_prefix("stats-job 1", "OK ");
+    let stats = scene.target.client(0).expect_prefix("stats-job 200000000", "OK ");
     let delay = stats.lines().find_map(|it| it.strip_prefix("delay: ")?.parse::<u32>().ok());
     assert!(delay.is_some_and(|it| (900..=994).contains(&it)), "{stats}");
 }

@@ -163,7 +163,7 @@ fn tubes_are_paused_and_go_on() {
     };
     let paused = page.tubes.iter().filter(|tube| tube.pause > 0).map(|tube| tube.name.as_str());
     assert_eq!(paused.collect::<Vec<_>>(), ["mail.a", "mail.b"]);
-    assert_eq!(pause("*", 0), "2 paused tubes were resumed");
+    assert!(pause("*", 0).starts_with("2 paused tubes were resumed, and new tubes"));
 }
 
 #[test]

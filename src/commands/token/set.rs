@@ -18,6 +18,9 @@ use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Re
 const OPEN_NOTE: &str = " (these invitations keep their permissions, and a client that knows one can join again: revoke \
     it to prevent that)";
 
+/// The most plans that `--add` asks for.
+const PLANS_MAX: usize = 100;
+
 /// Change the permissions of a host, an operator or a fleet, without a restart
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -55,12 +58,10 @@ impl Arguments {
     }
 
     async fn set(mut self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
-        if !self.add.is_empty() {
-            self.allow = std::mem::take(&mut self.add);
-            match self.ask(member, true).await? {
-                Ok(plan) => self.allow.extend(plan.lost),
-                Err(refusal) => return show(&refusal, is_json, shown, &mut stdout()),
-            }
+        if !self.add.is_empty()
+            && let Err(refusal) = self.keep_permissions(member).await?
+        {
+            return show(&refusal, is_json, shown, &mut stdout());
         }
         // It is easy to mistake --allow for an addition.
         if !self.dry_run
@@ -91,6 +92,24 @@ impl Arguments {
             }
             Err(refusal) => show(&refusal, is_json, shown, &mut stdout()),
         }
+    }
+
+    /// Completes `--add` to all permissions. A plan names only the first that would be lost, so that takes several.
+    async fn keep_permissions(
+        &mut self,
+        member: &AtMember,
+    ) -> Result<Result<(), Reply>, CommandError> {
+        self.allow = std::mem::take(&mut self.add);
+        for _ in 0..PLANS_MAX {
+            match self.ask(member, true).await? {
+                Ok(plan) if plan.lost.is_empty() => return Ok(Ok(())),
+                Ok(plan) => self.allow.extend(plan.lost),
+                Err(refusal) => return Ok(Err(refusal)),
+            }
+        }
+        Ok(Err(Reply::refused(
+            "it has too many permissions for --add: name all of them with --allow",
+        )))
     }
 
     async fn ask(

@@ -100,6 +100,12 @@ pub(super) struct Count {
     /// The numbers by state, to follow a sentence. It is empty if only one state is selected.
     #[serde(skip)]
     by_state: String,
+    /// The jobs, if they had to be looked at one by one.
+    #[serde(skip)]
+    ids: Vec<u64>,
+    /// Workers can give back more.
+    #[serde(skip)]
+    may_grow: bool,
 }
 
 impl Change {
@@ -154,8 +160,13 @@ pub(super) async fn change(
     let mut changed = JobsChanged::default();
     if !is_confirmed {
         let start = member.client.change_start(&request).await?;
-        confirm(count(member, &request.selection, &request.change).await?, &done)?;
-        let Some(start) = start else { return Ok(Outcome::Changed { changed, done }) };
+        let count = count(member, &request.selection, &request.change).await?;
+        confirm(&count, &done)?;
+        // A named job may have been reserved at the question.
+        request.selection.ids.retain(|id| count.ids.contains(id));
+        let Some(start) = start.filter(|_| count.jobs > 0 || count.may_grow) else {
+            return Ok(Outcome::Changed { changed, done });
+        };
         request = request.as_of(start);
     }
     let is_copy = matches!(request.change, JobChange::CopyTo(_));
@@ -170,7 +181,7 @@ pub(super) async fn change(
     ended.map(|()| Outcome::Changed { changed, done })
 }
 
-fn confirm(Count { text: count, by_state, .. }: Count, done: &str) -> Result<(), RequestError> {
+fn confirm(Count { text: count, by_state, .. }: &Count, done: &str) -> Result<(), RequestError> {
     if !stdin().is_terminal() {
         return Err(RequestError::Refused(format!(
             "{count} would be {done}{by_state}, but this is not a terminal: pass --yes to confirm"
@@ -304,7 +315,7 @@ async fn count(
     let is_unfiltered = ids.is_empty() && older_than.is_none() && contains.is_none();
     let skips_unknown = matches!(change, JobChange::Retry { unknown_to: None });
     let mut at_least = "";
-    let mut by_state = String::new();
+    let (mut by_state, mut found_ids, mut may_grow) = (String::new(), Vec::new(), false);
     let count = match failed {
         None if is_unfiltered => {
             let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
@@ -314,7 +325,8 @@ async fn count(
             let reserved: u64 = found.iter().map(|tube| tube.reserved).sum();
             let takes_returned = matches!(change, JobChange::Delete | JobChange::MoveTo(_))
                 && change.states().iter().all(|it| states.contains(it));
-            if reserved > 0 && takes_returned {
+            may_grow = reserved > 0 && takes_returned;
+            if may_grow {
                 by_state +=
                     &format!(", and any of {reserved} reserved jobs that workers give back");
             }
@@ -328,6 +340,7 @@ async fn count(
             let (selection, sort) = (selection.clone(), JobSort::default());
             let request = JobsRequest { selection, sort, after: None, ..JobsRequest::default() };
             let found = member.jobs(request, COUNTED_MAX).await?;
+            found_ids.extend(found.jobs.iter().map(|job| job.id));
             at_least = if found.next.is_some() { "at least " } else { "" };
             // Failed jobs, and jobs that are named by their ids, are meant in any state.
             if failed.is_none() && ids.is_empty() {
@@ -344,7 +357,14 @@ async fn count(
     let noun = if count == 1 { "job" } else { "jobs" };
     let place = if tubes.is_empty() { String::new() } else { format!(" of {tubes}") };
     let text = format!("{at_least}{count} {noun}{place}");
-    Ok(Count { jobs: count, is_lower_bound: !at_least.is_empty(), text, by_state })
+    Ok(Count {
+        jobs: count,
+        is_lower_bound: !at_least.is_empty(),
+        text,
+        by_state,
+        ids: found_ids,
+        may_grow,
+    })
 }
 
 /// A total alone would hide that delayed and buried jobs are among them.

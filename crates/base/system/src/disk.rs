@@ -25,7 +25,7 @@ use rustix::io::Errno;
 const LOCK_ATTEMPTS: usize = 100;
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 
-pub use self::small_file::{SmallFile, read_small_file, too_large};
+pub use self::small_file::{SmallFile, too_large};
 
 /// The alignment of [direct](DiskFile::open_direct) writes, bytes.
 pub const BLOCK_BYTES: usize = 4096;
@@ -279,6 +279,22 @@ pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Reads a file of at most `bytes_max` bytes. Unlike [`Disk::open`], needs no write permission.
+///
+/// # Errors
+/// `FileTooLarge`, or an error of the system.
+pub fn read_small_file(path: &Path, bytes_max: u64) -> io::Result<SmallFile> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    // An empty buffer would grow in small steps, with a system call for each.
+    let mut bytes = Vec::with_capacity(4096);
+    file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    Ok(SmallFile { bytes, mode: metadata.mode() & 0o7777, owner: metadata.uid() })
 }
 
 /// Opens an existing file for reading only. Unlike [`Disk::open`], needs no write permission.

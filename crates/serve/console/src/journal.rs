@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use super::member::Trouble;
 use super::undo::Moves;
 use beanpole_protocol::admin::JobsChanged;
+use beanpole_system::clock::Clock;
 
 /// How many actions are remembered.
 const ACTIONS_MAX: usize = 100;
@@ -19,7 +20,7 @@ const RUNNING_MAX: usize = 4;
 /// What somebody has done.
 #[derive(Clone, Debug)]
 pub(super) struct Action {
-    /// Its number since the start of the server; set by the journal.
+    /// Set by the journal.
     pub(super) number: u64,
     /// When it began, seconds since 1970.
     pub(super) at: u64,
@@ -54,10 +55,17 @@ pub(super) struct TooMany;
 
 #[derive(Debug, Default)]
 pub(super) struct Journal {
+    /// The number before the first action.
+    base: u64,
     actions: Mutex<VecDeque<Action>>,
 }
 
 impl Journal {
+    /// Its numbers begin at the Unix time in milliseconds, so that a page from before a restart names no later action.
+    pub(super) fn new(clock: &dyn Clock) -> Self {
+        Self { base: clock.wall_nanos() / 1_000_000, actions: Mutex::default() }
+    }
+
     /// Adds an action. Returns its number.
     pub(super) fn begin(&self, action: Action) -> Result<u64, TooMany> {
         let mut actions = self.actions.lock();
@@ -70,7 +78,7 @@ impl Journal {
             let oldest = actions.iter().position(|action| !is_running(action));
             oldest.and_then(|at| actions.remove(at));
         }
-        let number = actions.back().map_or(1, |last| last.number + 1);
+        let number = actions.back().map_or(self.base, |last| last.number) + 1;
         // Also one that goes on: a crash would leave no word of who began it.
         action.log();
         actions.push_back(Action { number, ..action });

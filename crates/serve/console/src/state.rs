@@ -105,11 +105,11 @@ impl Console {
     fn of(board: Source, member: Member, clock: Arc<dyn Clock>) -> Self {
         Self {
             board,
+            journal: Journal::new(clock.as_ref()),
             clock,
             member: Client(member),
             sessions: Sessions::new(None),
             link: None,
-            journal: Journal::default(),
             submissions: Submissions::new(),
             series: Mutex::default(),
             tube_histories: Mutex::default(),

@@ -100,8 +100,8 @@ pub enum MoveError {
     /// The source has the job with this id in common with an imported binlog.
     #[error(
         "the source has jobs of a binlog that was imported into the target, wholly or in part, such as job {0}. They may \
-         arrive twice. Stop the source, and repeat the import if it is unfinished. If this is another server with an equal \
-         job, or to move all jobs regardless, pass --to with a client address of the target"
+         arrive twice. Stop the source, and repeat the import if it is unfinished. If this is another server with similar \
+         ids and times, or to move all jobs regardless, pass --allow-duplicates"
     )]
     Imported(u64),
     /// The staged transfer has failed.

@@ -16,7 +16,7 @@ mod source;
 mod staged;
 mod without_source;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub use self::error::MoveError;
 use self::imported::Imports;
 use self::oversized::SizeCheck;
 use self::server::Server;
-use self::source::Census;
+use self::source::{Census, PAUSE_SECONDS};
 use self::staged::Staged;
 pub use self::without_source::finish_without_source;
 use crate::transfer::{
@@ -68,6 +68,8 @@ pub struct Order<'a> {
     pub follows: bool,
     /// The name of an interrupted transfer from the same source, in case that is not recognized.
     pub resumes: Option<&'a str>,
+    /// Move jobs although they seem to be from a binlog that was imported.
+    pub allows_duplicates: bool,
     /// Where to reconnect after a failure, if the caller keeps track of changing members and certificates.
     pub routes: Option<&'a watch::Receiver<Routes>>,
 }
@@ -116,7 +118,7 @@ impl Order<'_> {
             report: Report::new("moved"),
             outage: None,
             has_broken_batch: false,
-            paused: BTreeSet::new(),
+            paused: BTreeMap::new(),
         };
         let left = run.move_through_outages(out)?;
         run.staged.iter().try_for_each(Staged::finish)?;
@@ -136,7 +138,9 @@ impl Order<'_> {
         let tubes = from.tubes(self.tubes)?;
         Report::paused(&paused);
         if let Some(target) = target {
-            Imports::check(from, target)?;
+            if !self.allows_duplicates {
+                Imports::check(from, target)?;
+            }
             let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
             used.dedup();
             target.transfers()?.iter().for_each(|transfer| warn(&transfer.to_string()));
@@ -179,8 +183,8 @@ struct Run<'a> {
     /// A move by puts has failed with jobs in transit. Each further attempt could duplicate them, and counts as a reservation, so
     /// even `--follow` does not wait that out.
     has_broken_batch: bool,
-    /// The tubes whose pause at the source was passed on to the target.
-    paused: BTreeSet<TubeName>,
+    /// The tubes whose pause at the source was passed on to the target, with the boot time at which it ends.
+    paused: BTreeMap<TubeName, Duration>,
 }
 
 impl Run<'_> {
@@ -251,7 +255,12 @@ impl Run<'_> {
             self;
         let Ends { from, to, .. } = ends;
         match staged {
-            Some(staged) => staged.resume((from, report), order.tubes, order.resumes)?,
+            Some(staged) => staged.resume(
+                (from, report),
+                order.tubes,
+                order.resumes,
+                order.allows_duplicates,
+            )?,
             None => to.declare_mover().and_then(|()| to.require_no_interrupted_move())?,
         }
         let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
@@ -311,12 +320,20 @@ impl Run<'_> {
 /// Pauses the tubes at the target that the source has paused since the last call. `known` has those of that call.
 fn pass_on_pauses(
     mut paused: BTreeMap<TubeName, u64>,
-    known: &mut BTreeSet<TubeName>,
+    known: &mut BTreeMap<TubeName, Duration>,
     to: &mut Server,
     target: Option<&Target<'_>>,
 ) -> Result<(), MoveError> {
-    known.retain(|tube| paused.contains_key(tube));
-    paused.retain(|tube, _| !known.contains(tube));
+    // A census leaves out the last seconds of a pause.
+    let soon = since_boot() + 2 * Duration::from_secs(PAUSE_SECONDS.into());
+    for (tube, end) in known.extract_if(.., |tube, _| !paused.contains_key(tube)) {
+        if end > soon {
+            warn(&format!(
+                "tube {tube} is no longer paused at the source, but stays paused at the target until you resume it there"
+            ));
+        }
+    }
+    paused.retain(|tube, _| !known.contains_key(tube));
     Report::paused(&paused);
     for (tube, seconds) in paused {
         let seconds = u32::try_from(seconds + 1).unwrap_or(u32::MAX);
@@ -324,7 +341,7 @@ fn pass_on_pauses(
             Some(target) => target.pause(&tube, seconds)?,
             None => to.pause(&tube, seconds)?,
         }
-        known.insert(tube);
+        known.insert(tube, since_boot() + Duration::from_secs(seconds.into()));
     }
     Ok(())
 }

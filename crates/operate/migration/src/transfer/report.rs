@@ -223,8 +223,10 @@ impl Report {
 
     /// Names tubes whose jobs no worker could get at the target.
     pub(crate) fn uncovered(tubes: &[String]) {
-        let Some(first) = tubes.first() else { return };
-        let names = some_of(tubes);
+        if tubes.is_empty() {
+            return;
+        }
+        let (names, first) = (some_of(tubes), tubes[..tubes.len().min(NAMED_TUBES_MAX)].join(","));
         warn(&format!(
             "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
              Invite an agent with it, or run `beanpole token set NAME --add 'work={first}'`"

@@ -124,11 +124,11 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The samples of the last imports. A member of 0.6.0 has none to tell.
-    pub(crate) fn imports(&self) -> Result<Vec<Vec<u64>>, TransferError> {
+    /// The samples of the last imports. `None` from a member of 0.6.0.
+    pub(crate) fn imports(&self) -> Result<Option<Vec<Vec<u64>>>, TransferError> {
         Ok(match self.ask_patiently(&Request::Staging(StagingRequest::Imports))? {
-            Reply::Staging(StagingReply::Imports { samples }) => samples,
-            _ => Vec::new(),
+            Reply::Staging(StagingReply::Imports { samples }) => Some(samples),
+            _ => None,
         })
     }
 

@@ -11,6 +11,7 @@ use super::operation;
 use super::tube::chosen_state;
 use crate::body;
 use crate::change::{Group, Verb};
+use crate::fields::BadField;
 use crate::journal::Action;
 use crate::member::Trouble;
 use crate::reply::{Answer, page};
@@ -83,7 +84,9 @@ impl Question {
     /// The question for the same jobs without the trash.
     fn purge(&self) -> String {
         let jobs = self.fields.iter().filter(|(name, _)| *name != "do");
-        words::link("/act", jobs.map(|(name, value)| (*name, &**value)).chain([("do", "purge")]))
+        let count = if self.as_of.is_empty() { String::new() } else { self.count.to_string() };
+        let same = [("do", "purge"), ("as_of", &*self.as_of), ("count", &*count)];
+        words::link("/act", jobs.map(|(name, value)| (*name, &**value)).chain(same))
     }
 
     /// What is on the button.
@@ -130,6 +133,7 @@ impl Choice {
 
     /// Counts the jobs of a tube or of a group. A form has the number that its question showed.
     async fn count_jobs(&mut self, visit: &Visit) -> Result<(), Failure> {
+        let takes_returned_jobs = self.takes_returned_jobs();
         let [Group { selection, count }] = &mut self.groups[..] else { return Ok(()) };
         *count = match (&mut self.scope, visit.fields.number("count")?) {
             (Scope::Jobs(_) | Scope::Undo(_), _) => return Ok(()),
@@ -141,10 +145,7 @@ impl Choice {
             }
             (Scope::Tube, None) => {
                 let tube = visit.console.member.tube(&selection.tubes).await?;
-                // The change also takes a job that its worker gives back meanwhile.
-                let is_whole_tube =
-                    self.verb != Verb::Copy && selection.states == Verb::Move.states();
-                tube.jobs(&selection.states) + if is_whole_tube { tube.reserved } else { 0 }
+                tube.jobs(&selection.states) + if takes_returned_jobs { tube.reserved } else { 0 }
             }
         };
         Ok(())
@@ -178,7 +179,7 @@ impl Choice {
             // Another worker may have reserved the job since.
             Verb::Release => job.reserves.to_string(),
             verb if verb.is_deletion() => words::state(job.state).to_owned(),
-            _ => String::new(),
+            verb => verb.states().contains(&job.state).to_string(),
         };
         format!("{}:{}:{state}", job.id, job.tube)
     }
@@ -251,9 +252,21 @@ impl Choice {
             (_, true) => " You can undo this.",
             (_, false) => " This cannot be undone.",
         };
-        format!(
-            "{text}{undo} Jobs that arrive after this question are left alone, and so are those that workers hold."
-        )
+        let reserved = match self.takes_returned_jobs() {
+            true => {
+                "The number includes reserved jobs, which are taken too if their workers give them back before you confirm."
+            }
+            false => "Reserved jobs are skipped.",
+        };
+        format!("{text}{undo} {reserved} Jobs that arrive after this question are left alone.")
+    }
+
+    /// A job that keeps failing is always on its way through a worker, so the change of a whole tube includes those.
+    fn takes_returned_jobs(&self) -> bool {
+        let is_whole = |group: &Group| group.selection.states == Verb::Move.states();
+        matches!(self.scope, Scope::Tube)
+            && self.verb != Verb::Copy
+            && self.groups.iter().all(is_whole)
     }
 }
 
@@ -341,6 +354,10 @@ pub(crate) async fn begin(visit: &Visit) -> Result<Answer, Failure> {
     choice.check_preconditions(&visit.fields.all("if").collect::<Vec<_>>())?;
     choice.count_jobs(visit).await?;
     let to = if choice.has_target() { visit.fields.tube("to")? } else { String::new() };
+    let is_there = |group: &Group| group.selection.tubes == to;
+    if choice.verb == Verb::Move && choice.has_target() && choice.groups.iter().all(is_there) {
+        return Err(BadField::new("to", "The jobs are in this tube already.").into());
+    }
     let target = if to.is_empty() { String::new() } else { format!(" to {to}") };
     let action = Action {
         expected: choice.count(),

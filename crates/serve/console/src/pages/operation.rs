@@ -66,8 +66,11 @@ pub(super) async fn start(
 /// The action whose number is in this field.
 pub(super) fn action(visit: &Visit, field: &str) -> Result<Action, Failure> {
     let found = visit.console.journal.find(visit.fields.id(field)?);
-    found
-        .ok_or_else(|| Failure::Missing("This operation is no longer in the audit log.".to_owned()))
+    found.ok_or_else(|| {
+        Failure::Missing(
+            "This operation is no longer in the audit log, or is from before a restart.".to_owned(),
+        )
+    })
 }
 
 /// Shows a change, again and again until it is done.

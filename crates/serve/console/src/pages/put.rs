@@ -15,6 +15,7 @@ use crate::journal::Action;
 use crate::member::Trouble;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
+use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{JobBody, JobState, JobStatus, PutRequest};
 use beanpole_protocol::format_seconds;
@@ -222,6 +223,10 @@ fn keep_untouched(
         return Err(Trouble::Refused(why.to_owned()));
     }
     if !fields.is_edited("tube") {
+        if is_trash(&job.tube) && !is_trash(&request.tube) {
+            let why = "Not saved: the job was deleted while you were editing it. Move it out of the trash first.";
+            return Err(Trouble::Refused(why.to_owned()));
+        }
         request.tube.clone_from(&job.tube);
     }
     if !fields.is_edited("priority") {

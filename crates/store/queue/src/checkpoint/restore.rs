@@ -119,14 +119,7 @@ impl Queue {
                 (Item::Continuation(id.0), self.continuations.insert(id, kept))
             }
             Record::Key(id, persisted) => (Item::Key(id), self.keys.insert(id, persisted)),
-            Record::Level(level) => {
-                require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
-                require(level > Level::FIRST, Item::Level, "has a redundant record")?;
-                if level >= Level::INHERITED_RULES {
-                    self.rule_book.resume_inheriting();
-                }
-                (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
-            }
+            Record::Level(level) => (Item::Level, self.add_level(level)?),
             Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
             Record::WaitScope(id, scope) => (Item::Session(id), self.wait_scopes.insert(id, scope)),
             Record::Pool(id, pool) => (Item::Tube(id), shaping.pools.insert(id, pool).is_none()),
@@ -160,10 +153,7 @@ impl Queue {
                 (Item::Header, self.transfers.insert(name, row))
             }
             Record::OverrunCut(at) => (Item::Rules, self.overrun_cut.replace(at).is_none()),
-            Record::PatternPauses(pauses) => (
-                Item::Rules,
-                std::mem::replace(&mut self.pattern_pauses, pauses).recorded().is_none(),
-            ),
+            Record::PatternPauses(pauses) => (Item::Rules, self.pattern_pauses.restore(pauses)),
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Credentials(book) => {
                 (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)
@@ -177,6 +167,16 @@ impl Queue {
             }
         };
         require(new, item, "is recorded twice")
+    }
+
+    /// Returns false if there was a level already.
+    fn add_level(&mut self, level: Level) -> Result<bool, RestoreError> {
+        require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
+        require(level > Level::FIRST, Item::Level, "has a redundant record")?;
+        if level >= Level::INHERITED_RULES {
+            self.rule_book.resume_inheriting();
+        }
+        Ok(std::mem::replace(&mut self.level, level) == Level::FIRST)
     }
 
     fn derive_tubes(&mut self) -> Result<(), RestoreError> {

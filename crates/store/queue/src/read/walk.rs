@@ -319,7 +319,9 @@ impl JobWalk {
             JobState::Buried { sequence } => sequence >= start.next_burial,
         };
         // A job that keeps failing is always on its way through a worker, and must not escape from a whole tube's change.
-        let is_whole_tube = self.failed.is_none()
+        let is_filtered =
+            self.failed.is_some() || self.contains.is_some() || !self.older_than.is_zero();
+        let is_whole_tube = !is_filtered
             && [Selected::Ready, Selected::Delayed, Selected::Buried]
                 .iter()
                 .all(|it| self.wants(*it));

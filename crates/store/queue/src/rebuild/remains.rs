@@ -160,9 +160,7 @@ impl Remains {
                     self.rule_book.resume_inheriting();
                 }
             }
-            Record::PatternPauses(pauses) if self.pattern_pauses.recorded().is_none() => {
-                self.pattern_pauses.clone_from(pauses);
-            }
+            Record::PatternPauses(pauses) => _ = self.pattern_pauses.restore(pauses.clone()),
             Record::LastRun(tube, minute) => {
                 self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
             }

@@ -58,6 +58,15 @@ impl PatternPauses {
         paused.map(|(pattern, ..)| pattern)
     }
 
+    /// Takes a record, unless it has one already. Returns whether it has taken it.
+    pub(crate) fn restore(&mut self, record: Self) -> bool {
+        let is_first = self.0.is_empty();
+        if is_first {
+            *self = record;
+        }
+        is_first
+    }
+
     /// Its record, if it needs one.
     pub(crate) fn recorded(&self) -> Option<Self> {
         (!self.0.is_empty()).then(|| self.clone())

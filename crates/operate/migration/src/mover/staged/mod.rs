@@ -126,9 +126,12 @@ impl<'a> Staged<'a> {
         (source, report): (&mut Source, &mut Report),
         chosen: &[TubeName],
         named: Option<&str>,
+        allows_duplicates: bool,
     ) -> Result<(), MoveError> {
         self.pauses = Pauses::default();
-        self.imports = Imports::check(source, self.target)?;
+        if !allows_duplicates {
+            self.imports = Imports::check(source, self.target)?;
+        }
         self.target.raise_ids_above(source.stats.number("total-jobs"))?;
         // Opening the same transfer again would take it back from a newer command.
         if self.transfer.name != source.transfer_name(chosen) {

@@ -18,13 +18,17 @@ impl Operator {
         let PauseRequest { ref tubes, seconds } = *request;
         let pattern =
             TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
-        let (mut names, mut changed) = (Vec::new(), 0);
+        let (mut names, mut changed, mut shortened) = (Vec::new(), 0, 0);
         self.member.require_applied().await?;
         // This comes first, so that a tube which the list misses is paused all the same.
         let covers_new = self.pause_new_tubes(&pattern, seconds).await?;
         let listing =
             self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
-        self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
+        self.each_tube_named(&listing, None, usize::MAX, |tube| {
+            shortened += u64::from(seconds > 0 && tube.stats.pause_time_left > seconds.into());
+            names.push(tube.stats.name);
+        })
+        .await;
         let is_unknown = names.is_empty();
         if is_unknown {
             names.extend(pattern.name());
@@ -52,10 +56,13 @@ impl Operator {
             (true, true) if is_unknown => format!(
                 ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
             ),
-            (false, _) if covers_new => format!(", and new tubes that match {pattern} are not paused"),
+            (false, true) if covers_new => format!(", and the pause of a pattern no longer covers {pattern}"),
+            (false, false) if covers_new => format!(", and new tubes that match {pattern} are not paused"),
             _ => String::new(),
         };
-        Ok(Reply::Done { text: text + &note })
+        let warning = (shortened > 0)
+            .then(|| format!(". Longer pauses that this has shortened: {shortened}"));
+        Ok(Reply::Done { text: text + &note + &warning.unwrap_or_default() })
     }
 
     /// Extends a request to the tubes that do not exist yet. Returns false if the level does not allow that, or it would
