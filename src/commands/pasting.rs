@@ -38,11 +38,11 @@ pub(super) fn remember_connection(line: &ArgMatches) {
         |id: &str, value: &str| format!("--{} {}", id.replace('_', "-"), shell::word(value));
     let typed = |id: &str| Some(option(id, &value(matches, id)?));
     let inherited = |id: &str| Some(option(id, &variable(&id.to_uppercase())?.to_string_lossy()));
-    // The messages of a transfer are about its target, and a client address does not say how to manage that.
+    // The messages of a move are about its target, and a client address does not say how to manage that.
     let uses_credentials =
         |id: &str| value(matches, id).is_none_or(|it| tls_address(&it).is_some());
     let has_only_target_credentials = uses_credentials("to") && !uses_credentials("from");
-    let has_other_target = ["move", "import"].contains(&name)
+    let has_other_target = name == "move"
         && typed("to").is_some()
         && !(has_only_target_credentials && typed("profile").is_some());
     if has_other_target {

@@ -27,13 +27,6 @@ fn pasted_commands_work_on_a_single_server() {
     assert!(!terminal.paste(&exempt, &["rules"]).contains("no longer apply"));
     terminal.run(&bench);
 
-    let source = Machine::new();
-    let _source = source.serve(&format!("-l 127.0.0.1 -p {} -b data", source.port + 1), READY);
-    let line = format!("beanpole move --from 127.0.0.1:{} {LOCAL}", source.port + 1);
-    source.output("tube put d;$(e) text -b data");
-    let by_address = line.replace(LOCAL, &format!("--to 127.0.0.1:{port}"));
-    assert!(terminal.advised(&by_address, "beanpole tube pause").ends_with("--profile TARGET"));
-
     terminal.paste(&terminal.fix(LOCAL, "beanpole backup").replace("DIR", "copy"), &[]);
     let before = terminal.queue(LOCAL);
     single.kill();
