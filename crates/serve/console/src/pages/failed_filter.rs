@@ -94,7 +94,7 @@ impl Filter {
         Ok(Count { jobs, unknown, buried, is_bound: is_search })
     }
 
-    /// For example `up to 12 failed jobs of mail that contain "x"`.
+    /// For example `up to 12 failed jobs of mail with the text "x"`.
     pub(super) fn jobs(&self, count: u64, is_bound: bool) -> String {
         let up_to = if is_bound { "up to " } else { "" };
         format!("{up_to}{}{}", words::many(count, "failed job"), self.text())

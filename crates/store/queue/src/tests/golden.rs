@@ -303,6 +303,7 @@ fn failures() -> Vec<(&'static str, Record)> {
             failed(2, FailureCause::WorkerDisconnected, Some(peer(""))),
         ),
         ("expired job", failed(6, FailureCause::JobExpired, None)),
+        ("job that a worker buried", failed(6, FailureCause::Buried, Some(peer("10.0.0.7:41830")))),
         ("worker", Record::Peer(SESSION, peer("[2001:db8::7]:41830"))),
         ("count of failed jobs", Record::Failed(group, 1_000_000)),
         ("last run", Record::LastRun(mail(), 29_000_000)),
