@@ -158,17 +158,15 @@ fn a_failover_changes_no_job_twice_and_the_result_says_what_is_known() {
         let has_begun = || case.changed(&mut client, MANY + 5) > 0;
         let result = scene.with_failover(has_begun, |visitor| question.confirm(visitor));
         let changed = case.changed(&mut client, MANY + 5);
-        let said = if case.says(&result, changed) {
-            "that number"
-        } else if result.contains(" or more") {
-            "a lower bound"
-        } else {
-            assert!(
-                result.contains("may or may not") && case.name == "copy",
-                "{}: {result}",
-                case.tube
-            );
+        // An interrupted copy also states a number, which is exact if its last step was lost.
+        let said = if result.contains("may or may not") {
+            assert_eq!(case.name, "copy", "{}: {result}", case.tube);
             "that the last step is unknown"
+        } else if case.says(&result, changed) {
+            "that number"
+        } else {
+            assert!(result.contains(" or more"), "{}: {changed}, {result}", case.tube);
+            "a lower bound"
         };
         let is_complete = changed == MANY || said.ends_with("unknown") && changed < MANY;
         assert!(is_complete, "{}: {changed}, {result}", case.tube);
