@@ -182,3 +182,45 @@ fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
     wanted.sort_unstable();
     assert_eq!(voters(&cluster, other), json!([wanted]));
 }
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn an_addition_a_removal_and_a_transfer_act_once_if_they_are_repeated_after_a_failover() {
+    let mut cluster = cluster_of(3);
+    let newcomer = cluster.newcomer();
+    let address = member_address(&cluster, newcomer).to_string();
+    println!("| Command | The result during the failover | The result of its repetition |");
+    for (way, wanted) in [
+        ("add", json!([[1, 2, 3, 4]])),
+        ("remove", json!([[1, 2, 3]])),
+        ("transfer", json!([[1, 2, 3]])),
+    ] {
+        let leader = cluster.leader();
+        let other = (0..3).find(|it| *it != leader).expect("there is a follower");
+        let argument = match way {
+            "add" => address.clone(),
+            "remove" => "4".to_owned(),
+            _ => cluster.id(other).to_string(),
+        };
+        let (words, earlier) = ([way, &argument], cluster.log(leader).len());
+        let first = command(&cluster, other, &words);
+        // A transfer has no step that lasts long enough to wait for it.
+        cluster.wait_for("the members to change", PATIENCE, |it| {
+            way == "transfer"
+                || it.log(leader)[earlier..].contains("changing the membership: the voters")
+        });
+        cluster.kill(leader);
+        let (_, interrupted) = first.join().expect("it does not panic");
+        cluster.restart(leader);
+        put(&cluster, other);
+        let (is_done, said) = command(&cluster, other, &words).join().expect("it does not panic");
+        println!("| {way} | {} | {} |", interrupted.trim(), said.trim());
+        assert!(is_done, "{way}: {said}\n{}", cluster.logs());
+        assert_eq!(voters(&cluster, other), wanted, "{way}");
+        if way == "remove" {
+            cluster.kill(newcomer);
+        }
+        cluster.wait_in_step_of(if way == "add" { 4 } else { 3 });
+        assert!(way != "transfer" || cluster.leader() == other);
+    }
+}
