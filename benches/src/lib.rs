@@ -14,6 +14,7 @@ mod bulk;
 mod common;
 pub mod failover;
 pub mod frameworks;
+pub mod go_worker;
 pub mod light_load;
 pub mod round_trips;
 pub mod side_by_side;

@@ -1,0 +1,5 @@
+//! Runs [`beanpole_benches::go_worker`].
+
+fn main() -> std::process::ExitCode {
+    beanpole_benches::go_worker::main()
+}
