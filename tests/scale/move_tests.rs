@@ -2,8 +2,10 @@
 
 use std::io::Write;
 use std::process::Command;
+use std::time::Duration;
 
-use super::{RATIO_MAX, measure};
+use super::scenario::{fill, has_jobs};
+use super::{CPU_MIN, RATIO_MAX, ROUNDS, measure};
 use crate::support::{
     Cluster, ClusterOptions, Server, ServerOptions, Target, Transport, alone, cluster_options,
     left_out, now, number_from_environment,
@@ -26,6 +28,36 @@ fn a_move_takes_time_in_proportion_to_its_jobs() {
     .expect("stderr is open");
     let [small, large] = [jobs / 10, jobs].map(seconds_for);
     assert!(large <= small * RATIO_MAX);
+}
+
+#[test]
+#[ignore = "long: .ci/run transfers"]
+fn a_job_of_a_small_tube_costs_at_most_three_times_as_much_as_one_of_a_large_tube() {
+    const JOBS: u64 = 20_000;
+    let _alone = alone();
+    let mut rounds = [(); ROUNDS].map(|()| [4, JOBS].map(|tubes| cpu_for(JOBS, tubes)));
+    let ratio = |[few, many]: &[Duration; 2]| many.div_duration_f64(CPU_MIN.max(*few));
+    rounds.sort_by(|one, other| ratio(one).total_cmp(&ratio(other)));
+    let [few, many] = rounds[ROUNDS / 2].map(|cpu| cpu / JOBS as u32);
+    let line = format!("| CPU time of a moved job | {few:.0?} in 4 tubes | {many:.0?} in {JOBS} |");
+    writeln!(std::io::stderr(), "\n{line}").expect("stderr is open");
+    assert!(ratio(&rounds[ROUNDS / 2]) <= 3.0, "{line}");
+}
+
+/// The CPU time of the command and its target. The source is a beanpole, because beanstalkd searches all its tubes for each name.
+fn cpu_for(jobs: u64, tubes: u64) -> Duration {
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let [mut source, mut target] = [None, Some(data.path().to_owned())].map(|data| {
+        let options = ServerOptions { data, transport: Transport::Tcp, ..Default::default() };
+        Server::start(Target::Beanpole, options)
+    });
+    fill(&mut source.connect(), jobs, tubes);
+    let (mut client, before) = (target.connect(), measure::process(target.pid()).cpu);
+    let mut command = Command::new(Target::Beanpole.program().expect("the tests have built it"));
+    command.args(["move", "--from", &source.address()]).env("BEANPOLE_DATA_DIR", data.path());
+    let (cost, _) = measure::command(&mut command, 0);
+    assert!(has_jobs(&mut client, "stats", "ready", jobs));
+    cost.cpu + measure::process(target.pid()).cpu - before
 }
 
 /// Half of the jobs are delayed, in no particular order.

@@ -25,8 +25,8 @@ const JOBS_PER_TUBE: usize = 3;
 /// The requests that have points. Pauses have none, because their number depends on the speed of the machine.
 const CHANGES: &[&str] = &["delete ", r#""what":"step""#];
 
-/// The points up to the end of the first batch, and the one before its first delete.
-const POINTS: usize = 6 + 2 * JOBS_PER_TUBE;
+/// The points up to the end of the first batch, which all busy tubes share, and the one before its first delete.
+const POINTS: usize = 6 + 2 * JOBS_PER_TUBE * BUSY.len();
 const FIRST_DELETE: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -125,9 +125,12 @@ fn try_fault(scene: &mut Scene, fault: Fault, point: usize) {
     let mut expected = fill(&mut client, &tubes, &label);
     let process = scene.start(&line, CHANGES, point);
     let caught = scene.trap.caught().expect("the move reaches the point");
-    // However slow this machine is, the move's pause lasts until the backlog.
-    if !client.expect_prefix("stats-tube work0", "OK ").contains("\ncmd-pause-tube: 0\n") {
-        client.expect("pause-tube work0 3600", "PAUSED");
+    // However slow this machine is, the move's pauses last until the backlog.
+    for tube in BUSY {
+        let stats = client.ask(&format!("stats-tube {tube}")).expect("the server answers");
+        if stats.starts_with("OK ") && !stats.contains("\ncmd-pause-tube: 0\n") {
+            client.expect(&format!("pause-tube {tube} 3600"), "PAUSED");
+        }
     }
     tubes.extend((0..BACKLOG_TUBES).map(|number| format!("backlog{number}")));
     expected.extend(fill(&mut client, &tubes[BUSY.len()..], &label));
@@ -278,7 +281,7 @@ impl Worker {
             let mut finished = Vec::new();
             while stopped.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
                 if backlog.caught().is_some() {
-                    client.expect("pause-tube work0 0", "PAUSED");
+                    end_pauses(&mut client);
                     finished.extend(finish_all(&mut client));
                     backlog.release(true);
                 }
@@ -293,6 +296,12 @@ impl Worker {
     fn stop(self) -> Vec<String> {
         drop(self.running);
         self.thread.join().expect("the worker gets its replies")
+    }
+}
+
+fn end_pauses(client: &mut Client) {
+    for tube in BUSY {
+        client.expect(&format!("pause-tube {tube} 0"), "PAUSED");
     }
 }
 

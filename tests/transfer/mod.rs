@@ -9,3 +9,4 @@ mod kept_tests;
 mod move_tests;
 mod scene;
 mod trap;
+mod tubes_tests;

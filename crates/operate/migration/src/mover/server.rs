@@ -6,8 +6,8 @@ use bytes::BytesMut;
 
 use super::error::MoveError;
 use super::probe;
-use crate::transfer::Watchdog;
 use crate::transfer::unconfirmed::{LOOK_PAUSE, LOOKS_MAX, StagedMove};
+use crate::transfer::{State, Watchdog};
 use beanpole_admin::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
 use beanpole_protocol::{Command, Reply, TubeName};
 
@@ -19,6 +19,8 @@ pub(super) struct Server {
     ports: ClientPorts,
     connection: Connection,
     watchdog: Watchdog,
+    /// The tube that the last `USING` has named.
+    used: Option<TubeName>,
 }
 
 impl Server {
@@ -32,7 +34,7 @@ impl Server {
         let address = &ports.name;
         let connection = Connection::open(ports, limit)
             .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
-        Ok(Self { ports: ports.clone(), connection, watchdog: Watchdog::default() })
+        Ok(Self { ports: ports.clone(), connection, watchdog: Watchdog::default(), used: None })
     }
 
     pub(super) fn ports(&self) -> &ClientPorts {
@@ -62,6 +64,9 @@ impl Server {
                 Err(source) => MoveError::Server { address, source },
             }
         })?;
+        if let Some(Reply::Using(tube)) = replies.iter().rfind(|it| matches!(it, Reply::Using(_))) {
+            self.used = Some(tube.clone());
+        }
         // A job with an unreadable body must not look like the end of its tube.
         let has_failed = |(command, reply): &(&Command, &Reply)| {
             use Command::{Peek, PeekBuried, PeekDelayed, PeekReady};
@@ -81,6 +86,27 @@ impl Server {
             Reply::Using(_) => Ok(()),
             reply => Err(self.refused_in(tube, &command, &reply)),
         }
+    }
+
+    /// Peeks at the heads of lines. A single tube is not used again, because that costs a cluster an op for each buried job.
+    pub(super) fn heads(
+        &mut self,
+        lines: &[&(TubeName, State)],
+    ) -> Result<Vec<Option<u64>>, MoveError> {
+        let id = |reply: &Reply| match reply {
+            Reply::Found { id, .. } => Some(*id),
+            _ => None,
+        };
+        if let [(tube, state)] = lines
+            && self.used.as_ref() == Some(tube)
+        {
+            return Ok(vec![id(&self.ask(&state.peek())?)]);
+        }
+        let commands = lines.iter().flat_map(|(tube, it)| [Command::Use(tube.clone()), it.peek()]);
+        let replies = self.ask_all(&Vec::from_iter(commands))?;
+        // After a refused `use`, the peek shows a job of another tube.
+        let head = |pair: &[Reply]| id(&pair[1]).filter(|_| matches!(pair[0], Reply::Using(_)));
+        Ok(replies.chunks(2).map(head).collect())
     }
 
     /// Pauses a tube, unless it is paused for longer already. An unused tube would be dropped with its pause, so the

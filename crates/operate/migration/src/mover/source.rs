@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::MoveError;
 use super::probe;
+use super::scan::Line;
 use super::server::Server;
 use crate::transfer::{Counts, State, warn};
 use beanpole_admin::plain::Fields;
@@ -18,7 +19,10 @@ use beanpole_system::text::hex;
 pub(super) const ATTEMPTS_MAX: usize = 16;
 
 /// How many tubes are asked for at once.
-const TUBES_MAX: usize = 256;
+pub(super) const TUBES_MAX: usize = 256;
+
+/// The most bytes of bodies that are asked for at once.
+const PEEKED_BYTES_MAX: u64 = 16 << 20;
 
 /// The length of a move's own pauses. Workers wait at most this long for a command that has died.
 pub(super) const PAUSE_SECONDS: u32 = 5;
@@ -113,6 +117,20 @@ impl Source {
             }
         }
         Ok(census)
+    }
+
+    /// How many jobs may be peeked at together.
+    pub(super) fn peeks_max(&self) -> usize {
+        (PEEKED_BYTES_MAX / self.stats.number("max-job-size").max(1)).max(1) as usize
+    }
+
+    /// The id of each line's head; `None` if it has none, or a permission is missing.
+    pub(super) fn heads(&mut self, lines: &[&Line]) -> Result<Vec<Option<u64>>, MoveError> {
+        let mut heads = Vec::new();
+        for lines in lines.chunks(self.peeks_max()) {
+            heads.extend(self.server.heads(lines)?);
+        }
+        Ok(heads)
     }
 
     /// Uses a tube, and checks the permission to peek at its jobs.

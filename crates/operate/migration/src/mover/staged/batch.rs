@@ -1,5 +1,7 @@
 //! Reads jobs at the source, and deletes them once the target has staged them.
 
+use std::collections::BTreeSet;
+
 use super::course::Answer;
 use crate::mover::error::MoveError;
 use crate::mover::scan::Key;
@@ -10,9 +12,6 @@ use beanpole_admin::plain::Fields;
 use beanpole_protocol::admin::StagingJob;
 use beanpole_protocol::{Command, Reply};
 use bytes::Bytes;
-
-/// The most bytes of bodies that are asked for at once.
-const PEEKED_BYTES_MAX: u64 = 16 << 20;
 
 /// The fields of `stats-job` that show whether anything has happened to a job.
 const HISTORY: [&str; 7] = ["tube", "state", "pri", "reserves", "releases", "buries", "kicks"];
@@ -30,8 +29,8 @@ pub(super) struct Found {
 /// What the deletes of a batch have done so far.
 #[derive(Default)]
 pub(super) struct Deletion {
-    /// The jobs that got `DELETED`, in order.
-    pub(super) deleted: Vec<Key>,
+    /// The jobs that got `DELETED`.
+    pub(super) deleted: BTreeSet<u64>,
     /// The last state of those that have changed after they were staged.
     pub(super) changed: Vec<StagingJob>,
     /// The jobs whose deletes were sent, but not answered.
@@ -44,9 +43,7 @@ pub(super) type Peeked = Option<(Fields, Bytes)>;
 /// Reads the first of `ids`, until they fill a batch.
 pub(super) fn read(source: &mut Source, ids: &[u64]) -> Result<Vec<Peeked>, MoveError> {
     let (mut jobs, mut bytes) = (Vec::new(), 0);
-    for ids in
-        ids.chunks((PEEKED_BYTES_MAX / source.stats.number("max-job-size").max(1)).max(1) as usize)
-    {
+    for ids in ids.chunks(source.peeks_max()) {
         for (stats, reply) in source.server.with_stats(ids, Command::Peek)? {
             let body = match reply {
                 Reply::Found { body, .. } => Some(body),
@@ -92,7 +89,7 @@ impl Deletion {
     }
 
     pub(super) fn answer(&self, id: u64) -> Answer {
-        if self.deleted.iter().any(|key| key.1 == id) {
+        if self.deleted.contains(&id) {
             Answer::Deleted
         } else if self.unanswered.contains(&id) {
             Answer::Unknown
@@ -105,11 +102,10 @@ impl Deletion {
     pub(super) fn delete(
         &mut self,
         from: &mut Server,
-        jobs: &[Found],
+        mut jobs: Vec<&Found>,
         was_paused: bool,
     ) -> Result<(), MoveError> {
         let ids = |jobs: &[&Found]| jobs.iter().map(|job| job.key.1).collect::<Vec<_>>();
-        let mut jobs = Vec::from_iter(jobs);
         if was_paused {
             // If the source has restarted meanwhile, another command may have moved these jobs. Deletes on the dead
             // connection would count as unanswered, and have them published again.
@@ -138,7 +134,7 @@ impl Deletion {
     }
 
     fn note_deleted(&mut self, job: &Found, stats: &Fields) {
-        self.deleted.push(job.key);
+        self.deleted.insert(job.key.1);
         let drift = job.stats.number("time-left").saturating_sub(stats.number("time-left"));
         let is_current = job.is_unchanged(stats) && drift <= DELAY_DRIFT_MAX;
         if is_current || stats.text("state").is_empty() {

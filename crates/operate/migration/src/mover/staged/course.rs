@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::mover::scan::Key;
+use crate::mover::scan::{Key, Line};
 use crate::mover::source::ATTEMPTS_MAX;
 use crate::transfer::State;
 use beanpole_protocol::admin::STAGING_ITEMS_MAX;
@@ -106,6 +106,27 @@ impl Fate {
     }
 }
 
+/// Divides lines with their numbers of jobs into groups whose jobs fit into one batch together, and keeps their order. A group
+/// has one state, and so no tube twice. A line that `is_special` stays alone.
+pub(super) fn groups<'a>(
+    lines: &[(&'a Line, u64)],
+    is_special: impl Fn(&Line) -> bool,
+) -> Vec<Vec<(&'a Line, u64)>> {
+    let (mut groups, mut room) = (Vec::<Vec<(&Line, u64)>>::new(), 0);
+    for &(line, jobs) in lines {
+        let size = if is_special(line) { u64::MAX } else { jobs };
+        match groups.last_mut() {
+            Some(group) if size <= room && group[0].0.1 == line.1 => group.push((line, jobs)),
+            _ => {
+                groups.push(vec![(line, jobs)]);
+                room = STAGING_ITEMS_MAX as u64;
+            }
+        }
+        room = room.saturating_sub(size);
+    }
+    groups
+}
+
 /// Divides a batch so that its jobs are deleted in the source's order. `head` is `None` if that order cannot be kept.
 pub(super) fn stretches(
     state: State,
@@ -114,8 +135,9 @@ pub(super) fn stretches(
     are_neighbors: impl Fn(Key, Key) -> bool,
 ) -> Vec<Stretch> {
     let follows = |one: Key, next: Key| match state {
-        _ if head.is_none() || one == next => true,
-        State::Ready => are_neighbors(one, next),
+        _ if head.is_none() => true,
+        State::Ready => one == next || are_neighbors(one, next),
+        // Even the head may have been kicked and buried again before its tube was paused.
         State::Buried => false,
         State::Delayed => true,
     };
@@ -173,13 +195,25 @@ mod tests {
     }
 
     #[test]
+    fn lines_of_one_state_share_a_batch_as_far_as_their_jobs_fit() {
+        let tube = |name: &str| beanpole_protocol::TubeName::new(name.as_bytes()).unwrap();
+        let (ready, buried) = ((tube("a"), State::Ready), (tube("a"), State::Buried));
+        let special = (tube("special"), State::Ready);
+        let lines = [1, 255, 1, 300, 2].map(|jobs| (&ready, jobs));
+        let others = [(&special, 3), (&ready, 4), (&buried, 5), (&buried, 6)];
+        let found = groups(&[&lines[..], &others].concat(), |line| *line == special);
+        let jobs = found.iter().map(|group| Vec::from_iter(group.iter().map(|it| it.1)));
+        assert_eq!(Vec::from_iter(jobs), [&[1, 255][..], &[1], &[300], &[2], &[3], &[4], &[5, 6]]);
+    }
+
+    #[test]
     fn a_job_whose_predecessor_is_unknown_must_be_the_head() {
         let keys = [3, 4, 9].map(|id| (0, id));
         for (state, head, expected) in [
             (State::Ready, Some(3), &[(0..2, false), (2..3, true)][..]),
             (State::Ready, Some(2), &[(0..2, false), (2..3, true)]),
             (State::Ready, Some(1), &[(0..2, true), (2..3, true)]),
-            (State::Buried, Some(3), &[(0..1, false), (1..2, true), (2..3, true)]),
+            (State::Buried, Some(3), &[(0..1, true), (1..2, true), (2..3, true)]),
             (State::Delayed, Some(9), &[(0..3, false)]),
             (State::Ready, None, &[(0..3, false)]),
             (State::Buried, None, &[(0..3, false)]),

@@ -1,6 +1,6 @@
 //! Moves jobs exactly once, to a target that can stage them.
 //!
-//! A `batch` is read at the source, staged at the target, deleted at the source, and published as far as it got `DELETED`.
+//! A `batch` is read at the source, staged at the target, deleted at the source, and published as far as it got `DELETED` (`transit`).
 //! No job is ever reserved, so an interruption changes none. `index` finds the jobs, `pause` keeps workers away meanwhile,
 //! and `leftovers` completes an interrupted batch, whose source `recognition` identifies. In each pass,
 //! every tube and state gets a `turn`, whose decisions are in `course`. `others` deals with the other moves at the target.
@@ -12,6 +12,7 @@ pub(super) mod leftovers;
 mod others;
 mod pause;
 pub(super) mod recognition;
+mod transit;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,9 +163,8 @@ impl<'a> Staged<'a> {
             if exposed.is_empty() {
                 break;
             }
-            let tubes = BTreeSet::from_iter(exposed.keys().map(|(tube, _)| tube.clone()));
-            tubes.iter().for_each(|tube| self.pauses.hold(tube));
-            self.keeper = Some(Keeper::start(&source.server, tubes));
+            exposed.keys().for_each(|(tube, _)| self.pauses.hold(tube));
+            self.keeper = Some(self.pauses.keeper(&source.server));
             for (line, keys) in exposed {
                 self.move_leftovers((source, report), &line, keys)?;
             }
@@ -191,21 +191,15 @@ impl<'a> Staged<'a> {
             self.too_big.clear();
         }
         let is_due = |line: &Line| self.refused.get(line).is_none_or(|retry| retry.at <= now);
-        let mut lines = Vec::from_iter(counts.iter().filter(|(line, _)| is_due(line)));
+        let mut lines =
+            Vec::from_iter(counts.iter().map(|it| (it.0, *it.1)).filter(|it| is_due(it.0)));
         // A kick would expose buried leftovers. After those, workers at the target are waiting for the ready jobs.
         lines.sort_by_key(|(line, _)| (!self.has_buried_leftovers(line), line.1));
-        for (line, count) in lines.into_iter().take_while(|_| !self.control.is_stopped()) {
-            let (began, before) = (since_boot(), report.total());
-            self.pauses.hold(&line.0);
-            let is_refused = self.take_turn((source, report), line, *count)?;
-            self.pauses.end(&mut source.server)?;
-            let mut backoff = self.refused.remove(line).map_or(REFUSAL_BACKOFF, |it| it.backoff);
-            if is_refused {
-                let pause = match report.total() == before {
-                    true => backoff.pause_after(since_boot().saturating_sub(began)),
-                    false => Duration::ZERO,
-                };
-                self.refused.insert(line.clone(), Retry { at: since_boot() + pause, backoff });
+        let is_special = |it: &Line| self.refused.contains_key(it) || self.has_buried_leftovers(it);
+        for group in course::groups(&lines, is_special) {
+            let rest = self.share_batches((source, report), group)?;
+            for (line, jobs) in rest.into_iter().take_while(|_| !self.control.is_stopped()) {
+                self.move_line((source, report), line, jobs)?;
             }
         }
         self.publish_deleted_leftovers(source, report)?;
@@ -222,6 +216,28 @@ impl<'a> Staged<'a> {
         }
     }
 
+    /// Gives a line its turn, and notes when it gets the next one if the target has refused it.
+    fn move_line(
+        &mut self,
+        (source, report): (&mut Source, &mut Report),
+        line: &Line,
+        jobs: u64,
+    ) -> Result<(), MoveError> {
+        let (began, before) = (since_boot(), report.total());
+        self.pauses.hold(&line.0);
+        let is_refused = self.take_turn((source, report), line, jobs)?;
+        self.pauses.end(&mut source.server)?;
+        let mut backoff = self.refused.remove(line).map_or(REFUSAL_BACKOFF, |it| it.backoff);
+        if is_refused {
+            let pause = match report.total() == before {
+                true => backoff.pause_after(since_boot().saturating_sub(began)),
+                false => Duration::ZERO,
+            };
+            self.refused.insert(line.clone(), Retry { at: since_boot() + pause, backoff });
+        }
+        Ok(())
+    }
+
     fn note_too_big(&mut self, id: u64) {
         self.too_big.insert(id);
         self.too_big_until = since_boot() + TOO_BIG_PAUSE;
@@ -232,7 +248,8 @@ impl<'a> Staged<'a> {
             && self.leftovers.iter().any(|job| job.is_buried && job.tube == tube.as_str())
     }
 
-    /// The leftovers that are ready or delayed in the chosen tubes.
+    /// The leftovers that are ready or delayed in the chosen tubes, or in those of their batch. It may have more tubes than
+    /// this command, but no other command can finish it any more.
     fn exposed_leftovers(
         &self,
         source: &mut Source,
@@ -242,8 +259,10 @@ impl<'a> Staged<'a> {
         for (line, key) in places(&mut source.server, &ids)? {
             exposed.entry(line).or_default().push(key);
         }
-        exposed
-            .retain(|(tube, state), _| *state != State::Buried && self.index.tubes.contains(tube));
+        let staged = BTreeSet::from_iter(self.leftovers.iter().filter_map(leftovers::tube_of));
+        exposed.retain(|(tube, state), _| {
+            *state != State::Buried && (self.index.tubes.contains(tube) || staged.contains(tube))
+        });
         Ok(exposed)
     }
 

@@ -2,16 +2,16 @@
 //!
 //! Unlike a reservation, a pause changes no job, and ends by itself if the command dies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
 use crate::mover::error::MoveError;
 use crate::mover::server::Server;
-use crate::mover::source::PAUSE_SECONDS;
+use crate::mover::source::{PAUSE_SECONDS, TUBES_MAX};
 use crate::transfer::warn;
-use beanpole_admin::plain::ClientPorts;
+use beanpole_admin::plain::{ClientPorts, Fields};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::since_boot;
 
@@ -53,6 +53,8 @@ struct Pause {
     /// The boot time until which somebody else has paused the tube.
     shared_until: Duration,
     is_forbidden: bool,
+    /// The source did not have the tube when it was last asked.
+    is_missing: bool,
 }
 
 impl Pauses {
@@ -66,42 +68,67 @@ impl Pauses {
 
     /// Pauses the tubes if that is permitted. Returns whether all have been paused ever since the last call.
     pub(super) fn renew(&mut self, from: &mut Server) -> Result<bool, MoveError> {
-        self.held
-            .iter_mut()
-            .try_fold(true, |were_paused, pause| Ok(pause.renew(from)? && were_paused))
+        let (now, mut were_paused) = (since_boot(), true);
+        let is_due = |pause: &&mut Pause| !pause.is_forbidden && now + MARGIN >= pause.until;
+        for due in Vec::from_iter(self.held.iter_mut().filter(is_due)).chunks_mut(TUBES_MAX) {
+            let all = from.all_fields(&Vec::from_iter(due.iter().map(|it| it.question())))?;
+            let counts = Vec::from_iter(due.iter_mut().zip(&all).map(|(it, stats)| it.read(stats)));
+            let mut short = Vec::from_iter(due.iter_mut().zip(counts));
+            short.retain(|(_, (_, left))| *left < LENGTH);
+            let commands = Vec::from_iter(short.iter().map(|(it, _)| it.command(PAUSE_SECONDS)));
+            for ((pause, (count, _)), reply) in short.into_iter().zip(from.ask_all(&commands)?) {
+                pause.is_forbidden = reply != Reply::Paused;
+                pause.own_count = (!pause.is_forbidden).then_some(count + 1);
+            }
+            for pause in due {
+                were_paused &= since_boot() < std::mem::replace(&mut pause.until, now + LENGTH);
+            }
+        }
+        Ok(were_paused && !self.held.iter().any(|pause| pause.is_forbidden))
     }
 
     /// Lets the workers go on, except in tubes that somebody else has paused.
     pub(super) fn end(&mut self, from: &mut Server) -> Result<(), MoveError> {
         self.lingering.retain(|_, pause| since_boot() < pause.until + LENGTH);
-        for mut pause in self.held.drain(..).filter(|pause| pause.own_count.is_some()) {
-            let is_ours = Some(pause.read(from)?.0) == pause.own_count;
-            if is_ours && since_boot() >= pause.shared_until {
-                from.ask(&pause.command(0))?;
-            } else {
-                self.lingering.insert(pause.tube.clone(), pause);
+        self.held.retain(|pause| pause.own_count.is_some());
+        while !self.held.is_empty() {
+            let own = self.held.split_off(self.held.len().saturating_sub(TUBES_MAX));
+            let all = from.all_fields(&Vec::from_iter(own.iter().map(Pause::question)))?;
+            let mut commands = Vec::new();
+            // The source may have dropped an emptied tube, and its pause with it.
+            for (mut pause, stats) in own.into_iter().zip(all).filter(|it| it.1.number("pause") > 0)
+            {
+                if Some(pause.read(&stats).0) == pause.own_count
+                    && since_boot() >= pause.shared_until
+                {
+                    commands.push(pause.command(0));
+                } else {
+                    self.lingering.insert(pause.tube.clone(), pause);
+                }
             }
+            from.ask_all(&commands)?;
         }
         Ok(())
+    }
+
+    /// Starts to keep all held tubes paused.
+    pub(super) fn keeper(&self, source: &Server) -> Keeper {
+        let ((running, dropped), ports) = (mpsc::sync_channel(0), source.ports().clone());
+        let tubes = Vec::from_iter(self.held.iter().map(|pause| pause.tube.clone()));
+        drop(thread::Builder::new().spawn(move || Keeper::run(&ports, &tubes, &dropped)));
+        Keeper { _running: running }
     }
 }
 
 impl Keeper {
-    pub(super) fn start(source: &Server, tubes: BTreeSet<TubeName>) -> Self {
-        let ((running, dropped), ports) = (mpsc::sync_channel(0), source.ports().clone());
-        drop(thread::Builder::new().spawn(move || Self::run(&ports, &tubes, &dropped)));
-        Self { _running: running }
-    }
-
     /// Warns once when the pauses are about to end, because only the operator can keep the workers away then.
-    fn run(ports: &ClientPorts, tubes: &BTreeSet<TubeName>, dropped: &mpsc::Receiver<()>) {
+    fn run(ports: &ClientPorts, tubes: &[TubeName], dropped: &mpsc::Receiver<()>) {
         let prolong = || -> Result<bool, MoveError> {
-            let mut server = Server::connect_within(ports, PROLONG_INTERVAL)?;
-            tubes.iter().try_fold(true, |are_paused, tube| {
-                let mut pause = Pause::new(tube);
-                pause.renew(&mut server)?;
-                Ok(are_paused && !pause.is_forbidden)
-            })
+            let held = tubes.iter().map(Pause::new).collect();
+            let mut pauses = Pauses { held, ..Pauses::default() };
+            pauses.renew(&mut Server::connect_within(ports, PROLONG_INTERVAL)?)?;
+            // The deletes of the batch may have emptied some of its tubes.
+            Ok(pauses.held.iter().all(|pause| !pause.is_forbidden || pause.is_missing))
         };
         let (mut renewals, mut interval, mut has_warned) = (0, PROLONG_INTERVAL, false);
         while renewals < RENEWALS_MAX
@@ -130,32 +157,26 @@ impl Pause {
             own_count: None,
             shared_until: Duration::ZERO,
             is_forbidden: false,
+            is_missing: false,
         }
     }
 
-    fn renew(&mut self, from: &mut Server) -> Result<bool, MoveError> {
-        let (now, until) = (since_boot(), self.until);
-        if self.is_forbidden || now + MARGIN < until {
-            return Ok(!self.is_forbidden);
-        }
-        let (count, left) = self.read(from)?;
-        if left < LENGTH {
-            self.is_forbidden = from.ask(&self.command(PAUSE_SECONDS))? != Reply::Paused;
-            self.own_count = (!self.is_forbidden).then_some(count + 1);
-        }
-        self.until = now + LENGTH;
-        Ok(!self.is_forbidden && since_boot() < until)
+    fn question(&self) -> Command {
+        Command::StatsTube(self.tube.clone())
     }
 
-    /// The tube's count of `pause-tube` commands, and the whole seconds that are left of its pause.
-    fn read(&mut self, from: &mut Server) -> Result<(u64, Duration), MoveError> {
-        let stats = from.fields(&Command::StatsTube(self.tube.clone()))?;
+    /// Takes the answer to [`Self::question`]. Returns the tube's count of `pause-tube` commands, and the whole seconds that
+    /// are left of its pause.
+    fn read(&mut self, stats: &Fields) -> (u64, Duration) {
         let count = stats.number("cmd-pause-tube");
         let left = Duration::from_secs(stats.number("pause-time-left"));
-        if stats.number("pause") > 0 && Some(count) != self.own_count {
+        self.is_missing = stats.text("name").is_empty();
+        // The count begins anew if the source has dropped the tube, so the length must match too.
+        let is_own = Some(count) == self.own_count && stats.number("pause") <= PAUSE_SECONDS.into();
+        if stats.number("pause") > 0 && !is_own {
             self.shared_until = left.saturating_add(since_boot() + Duration::from_secs(1));
         }
-        Ok((count, left))
+        (count, left)
     }
 
     fn command(&self, delay: u32) -> Command {

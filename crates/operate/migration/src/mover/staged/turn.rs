@@ -1,17 +1,17 @@
-//! Moves the jobs of one tube in one state, batch by batch and in their order. `course` makes the decisions.
+//! Moves the jobs of one tube in one state, batch by batch and in their order. Short lines first share their batches.
+//! `course` makes the decisions, and `transit` moves a batch.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Staged;
-use super::batch::{self, Deletion, Found};
-use super::course::{Course, Ending, Fate, Tally, stretches};
-use super::pause::Keeper;
+use super::course::{Course, Ending, Tally};
+use super::transit::Part;
 use crate::mover::error::MoveError;
-use crate::mover::scan::{Key, Line, place_of};
+use crate::mover::scan::{Key, Line, place_of, places};
 use crate::mover::source::Source;
-use crate::transfer::unconfirmed::{fingerprint, hash_of};
-use crate::transfer::{Report, State, TransferError, listed, warn};
-use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
+use crate::transfer::{Report, State};
+use beanpole_protocol::admin::STAGING_ITEMS_MAX;
 use beanpole_protocol::{Command, Reply};
 use beanpole_system::clock::since_boot;
 
@@ -35,6 +35,35 @@ enum Limit<'a> {
 }
 
 impl Staged<'_> {
+    /// Moves the jobs of short lines together, because a batch takes two commits at the target however small it is. Returns
+    /// the lines that have jobs left, with their numbers. Whatever has kept those back is left to a turn of their own.
+    pub(super) fn share_batches<'l>(
+        &mut self,
+        (source, report): (&mut Source, &mut Report),
+        mut lines: Vec<(&'l Line, u64)>,
+    ) -> Result<Vec<(&'l Line, u64)>, MoveError> {
+        while lines.len() > 1 && !self.control.is_stopped() {
+            let (mut parts, before) = (self.first_jobs(source, &lines)?, report.total());
+            // A source drops an empty tube with its pause. So each batch has a new pause, which begins after its jobs were
+            // found: a job that is still there when it is read has kept its tube in existence.
+            parts
+                .iter()
+                .filter(|it| !it.keys.is_empty())
+                .for_each(|it| self.pauses.hold(&it.line.0));
+            self.pauses.renew(&mut source.server)?;
+            self.move_batch((source, report), &mut parts)?;
+            self.pauses.end(&mut source.server)?;
+            for ((_, jobs), part) in lines.iter_mut().zip(parts) {
+                *jobs -= part.tally.moved as u64;
+            }
+            lines.retain(|(_, jobs)| *jobs > 0);
+            if report.total() == before {
+                break;
+            }
+        }
+        Ok(lines)
+    }
+
     /// Moves about so many jobs of a line. Returns whether the target has refused the rest.
     pub(super) fn take_turn(
         &mut self,
@@ -57,7 +86,7 @@ impl Staged<'_> {
         mut keys: Vec<Key>,
     ) -> Result<(), MoveError> {
         let turn = &mut Turn { source, report, line };
-        if line.1 == State::Ready {
+        if line.1 == State::Ready && self.index.tubes.contains(&line.0) {
             let course = Course::new(turn.count()?, false);
             self.move_in_order(turn, course, Limit::Leftovers(&keys))?;
         }
@@ -65,9 +94,35 @@ impl Staged<'_> {
         keys.sort_unstable();
         for keys in keys.chunks(STAGING_ITEMS_MAX) {
             self.pauses.renew(&mut turn.source.server)?;
-            self.move_batch(turn, None, keys)?;
+            self.move_keys(turn, None, keys.to_vec())?;
         }
         Ok(())
+    }
+
+    /// For each line, its head and the jobs that probably follow it, up to the given number.
+    fn first_jobs<'l>(
+        &mut self,
+        source: &mut Source,
+        lines: &[(&'l Line, u64)],
+    ) -> Result<Vec<Part<'l>>, MoveError> {
+        let ids = source.heads(&Vec::from_iter(lines.iter().map(|(line, _)| *line)))?;
+        let ids = ids.into_iter().flatten().filter(|id| !self.too_big.contains(*id));
+        let heads = BTreeMap::from_iter(places(&mut source.server, &Vec::from_iter(ids))?);
+        // All scans come first, because a later one could find a job between two that are chosen as neighbors.
+        for (line, _) in lines.iter().filter(|(_, jobs)| *jobs > 1) {
+            if let Some(head) = heads.get(*line) {
+                self.index.explore(&mut source.server, line, *head)?;
+            }
+        }
+        let part = |&(line, jobs): &(&'l Line, u64)| {
+            let head = heads.get(line).copied();
+            let keys = match head {
+                Some(head) if jobs > 1 => self.candidates(line, head, jobs as usize),
+                _ => Vec::from_iter(head),
+            };
+            Part::new(line, head, keys)
+        };
+        Ok(lines.iter().map(part).collect())
     }
 
     fn move_in_order(
@@ -116,7 +171,7 @@ impl Staged<'_> {
         self.index.explore(&mut turn.source.server, turn.line, head)?;
         let mut keys = self.candidates(turn.line, head, jobs);
         if !self.too_big.contains(head.1) {
-            return self.move_batch(turn, Some(head), &keys);
+            return self.move_keys(turn, Some(head), keys);
         }
         if keys.is_empty() {
             self.search_behind(turn, head)?;
@@ -124,7 +179,7 @@ impl Staged<'_> {
         }
         match keys.is_empty() {
             true => Ok(Tally { is_refused: true, ..Tally::default() }),
-            false => self.move_batch(turn, None, &keys),
+            false => self.move_keys(turn, None, keys),
         }
     }
 
@@ -143,142 +198,25 @@ impl Staged<'_> {
         Ok(())
     }
 
-    /// Stages, deletes and publishes jobs. Without a `head`, their order at the source is ignored.
-    fn move_batch(
+    fn move_keys(
         &mut self,
         turn: &mut Turn<'_>,
         head: Option<Key>,
-        keys: &[Key],
+        keys: Vec<Key>,
     ) -> Result<Tally, MoveError> {
-        let (mut tally, mut deletion) = (Tally::default(), Deletion::default());
-        let jobs = self.stage(turn, keys, &mut tally)?;
-        let keeper = Keeper::start(&turn.source.server, [turn.line.0.clone()].into());
-        let outcome = self.delete(turn, head, &jobs, &mut deletion);
-        match deletion.has_doubt() {
-            true => self.keeper = Some(keeper),
-            false => drop(keeper),
-        }
-        // Also after a failure, so that as few jobs as possible are in doubt.
-        let [published, discarded] = [Fate::Publish, Fate::Discard].map(|fate| {
-            let has_fate = |id: &u64| Fate::of(deletion.answer(*id), self.is_leftover(*id)) == fate;
-            Vec::from_iter(jobs.iter().map(|job| job.key.1).filter(has_fate))
-        });
-        let undeleted = jobs.iter().filter(|job| !published.contains(&job.key.1));
-        self.transfer
-            .stage(deletion.changed)
-            .and_then(|_| self.transfer.publish(&published, &discarded))
-            .inspect_err(|error| turn.warn_of_staged(undeleted, error))?;
-        self.leftovers.retain(|job| !published.contains(&job.id));
-        deletion.deleted.iter().for_each(|key| self.index.remove(turn.line, *key));
-        turn.report.arrived(&turn.line.0, turn.line.1, published.len() as u64);
-        outcome?;
-        Ok(Tally { moved: published.len(), ..tally })
+        let mut parts = [Part::new(turn.line, head, keys)];
+        self.move_batch((turn.source, turn.report), &mut parts)?;
+        Ok(parts[0].tally)
     }
 
-    /// Reads jobs, and returns those that the target has staged. Counts the others in `tally`.
-    fn stage(
-        &mut self,
-        turn: &mut Turn<'_>,
-        keys: &[Key],
-        tally: &mut Tally,
-    ) -> Result<Vec<Found>, MoveError> {
-        let (mut found, mut jobs) = (Vec::new(), Vec::new());
-        let ids = Vec::from_iter(keys.iter().map(|key| key.1));
-        for (key, peeked) in keys.iter().zip(batch::read(turn.source, &ids)?) {
-            let Some((stats, body)) =
-                peeked.filter(|(stats, _)| place_of(stats) == Some((turn.line.clone(), *key)))
-            else {
-                self.index.remove(turn.line, *key);
-                tally.gone += 1;
-                continue;
-            };
-            self.imports.require_new(&stats)?;
-            turn.source.warn_of_dead_letter(&stats);
-            let mut job = batch::described(&stats);
-            if !self.is_leftover(job.id) {
-                (job.bytes, job.hash, job.body) =
-                    (body.len() as u64, hash_of(&body), JobBody(body.into()));
-            }
-            jobs.push(job);
-            found.push(Found { key: *key, stats });
-        }
-        self.require_undelivered(&jobs)?;
-        // A server does not tell its highest id, and counts its jobs only since its start.
-        let later = turn.source.stats.number("total-jobs");
-        self.target.raise_ids_above(ids.iter().max().map_or(0, |id| id.saturating_add(later)))?;
-        // A frozen target would stage the batch when it thaws. If the command has ended by then, the next one cannot know that
-        // no delete has followed, and publishes the jobs that workers have finished meanwhile.
-        self.target.wait_until_available()?;
-        let refused =
-            self.transfer.stage(jobs).inspect_err(|error| turn.warn_of_staged(&found, error))?;
-        for (id, why) in ids.iter().filter_map(|id| refused.get_key_value(id)) {
-            turn.report.refused(*id, &turn.line.0, *why);
-            if *why == StagingRefusal::TooBig {
-                self.note_too_big(*id);
-                tally.too_big += 1;
-            } else {
-                tally.is_refused = true;
-            }
-        }
-        found.retain(|job| !refused.contains_key(&job.key.1));
-        Ok(found)
-    }
-
-    /// Deletes staged jobs for as long as they come in the source's order.
-    fn delete(
-        &mut self,
-        turn: &mut Turn<'_>,
-        head: Option<Key>,
-        jobs: &[Found],
-        deletion: &mut Deletion,
-    ) -> Result<(), MoveError> {
-        let keys = Vec::from_iter(jobs.iter().map(|job| job.key));
-        let stretches =
-            stretches(turn.line.1, head, &keys, |one, next| self.index.are_neighbors(one, next));
-        let mut was_paused = true;
-        for stretch in stretches {
-            let jobs = &jobs[stretch.jobs];
-            was_paused &= self.pauses.renew(&mut turn.source.server)?;
-            if stretch.must_be_head && turn.head()? != Some(jobs[0].key.1) {
-                break;
-            }
-            deletion.delete(&mut turn.source.server, jobs, was_paused)?;
-        }
-        Ok(())
-    }
-
-    /// Fails if `move --resume` has published any of these jobs while their source was away.
-    fn require_undelivered(&self, jobs: &[StagingJob]) -> Result<(), MoveError> {
-        let is_delivered =
-            |job: &&StagingJob| self.delivered.contains(&fingerprint(job.id, &job.tube, job.hash));
-        let ids = listed(jobs.iter().filter(is_delivered).map(|job| job.id));
-        if ids.is_empty() { Ok(()) } else { Err(MoveError::SourceReturned(ids)) }
-    }
-
-    fn is_leftover(&self, id: u64) -> bool {
+    pub(super) fn is_leftover(&self, id: u64) -> bool {
         self.leftovers.iter().any(|job| job.id == id)
     }
 }
 
 impl Turn<'_> {
-    /// Names the jobs that `error` may leave on both servers, unless a newer command takes care of them.
-    fn warn_of_staged<'a>(&self, jobs: impl IntoIterator<Item = &'a Found>, error: &TransferError) {
-        let ids = listed(jobs.into_iter().map(|job| job.key.1));
-        if !ids.is_empty() && !matches!(error, TransferError::Fenced) {
-            warn(&format!(
-                "the target may have staged jobs of tube {} that were not deleted at the source. Keep workers away from \
-                 that tube until you have repeated the command: a job that they have finished by then runs twice. Their \
-                 ids at the source: {ids}",
-                self.line.0
-            ));
-        }
-    }
-
     fn head(&mut self) -> Result<Option<u64>, MoveError> {
-        Ok(match self.source.server.ask(&self.line.1.peek())? {
-            Reply::Found { id, .. } => Some(id),
-            _ => None,
-        })
+        Ok(self.source.heads(&[self.line])?.remove(0))
     }
 
     /// A job that has just left gets a key that sorts early.
