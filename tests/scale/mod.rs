@@ -9,6 +9,7 @@ mod failed_tests;
 mod finished_tests;
 mod measure;
 mod move_tests;
+mod page_tests;
 mod pool_tests;
 mod scenario;
 mod stall_tests;

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use beanpole_protocol::admin::{
-    JobSelection, JobSort, PAGE_MAX, Reply, Request, TubeSort, TubesRequest,
+    JobSelection, JobSort, PAGE_MAX, PoolView, Reply, Request, TubeSort, TubesRequest,
 };
 
 use super::{ask, jobs, of, page, put_all, reason};
-use crate::support::{PATIENCE, Server, ServerOptions, Target, wait_until};
+use crate::support::{
+    PATIENCE, Server, ServerOptions, Target, run_to_end, tube_command, wait_until,
+};
 
 const JOBS: usize = 10_000;
 
@@ -93,4 +95,37 @@ fn tubes_come_by_name_or_with_the_largest_first() {
         reason(tubes("", TubeSort::Name, Some("x".into()))),
         "invalid cursor `x`: expected the `next` value of a page of tubes"
     );
+}
+
+#[test]
+fn the_first_page_has_the_same_totals_whether_or_not_it_visits_all_tubes() {
+    let data = tempfile::tempdir().expect("a temporary directory can be made");
+    let options = ServerOptions { data: Some(data.path().to_owned()), ..Default::default() };
+    let mut server = Server::start(Target::Beanpole, options);
+    let mut client = server.connect();
+    let tube = |words: &[&str]| {
+        let ended = run_to_end(&mut tube_command(data.path(), words)).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    };
+    tube(&["set", "a.*", "pool=a"]);
+    // The last tube by name is created first.
+    let names = Vec::from_iter((0..14).rev().map(|number| format!("b{number:02}")));
+    for name in names.iter().map(String::as_str).chain(["a.1", "a.2"]) {
+        put_all(&mut client, name, 1, 0, "x");
+        client.expect(&format!("pause-tube {name} 3600"), "PAUSED");
+    }
+    client.expect("pause-tube b01 0", "PAUSED");
+    // A search in any case has to visit all tubes.
+    for ignores_case in [false, true] {
+        let limit = 1.try_into().ok();
+        let request = TubesRequest { ignores_case, limit, ..TubesRequest::default() };
+        let folded = Request::PooledTubes { request: request.clone(), view: PoolView::Folded };
+        for (request, matching, paused) in [
+            (Request::Tubes(request), 18, "a.1 a.2 b00 b02 b03 b04 b05 b06 b07 b08"),
+            (folded, 16, "b00 b02 b03 b04 b05 b06 b07 b08 b09 b10"),
+        ] {
+            let Reply::Tubes(page) = ask(data.path(), &request) else { panic!("no tubes") };
+            assert_eq!((page.matching, page.paused.join(" ").as_str()), (matching, paused));
+        }
+    }
 }

@@ -14,6 +14,8 @@ pub(super) type PoolWaits = BTreeMap<TubeName, LogicalTime>;
 /// Which rows a list has.
 pub(super) struct Listing<'a> {
     pub(super) pattern: &'a TubePattern,
+    /// A pattern in lower case, which a name must also match in any case.
+    pub(super) caseless: Option<TubePattern>,
     pub(super) visible: &'a Visible,
     pools: Option<&'a PoolView>,
     /// The pools that can have tubes which the caller may not see. Their visible tubes are listed as ordinary ones.
@@ -40,6 +42,7 @@ impl<'a> Listing<'a> {
     ) -> Self {
         Self {
             pattern,
+            caseless: None,
             visible,
             pools,
             hidden_pools: visible.hidden_pools(queue),
@@ -54,25 +57,41 @@ impl<'a> Listing<'a> {
                 .has_rule(|rules| rules.pool().is_some_and(|it| self.pattern.matches(it.as_str())))
     }
 
-    /// `None` if the tube has no row of its own.
+    /// The number of rows, if the queue knows it without visiting them.
+    pub(super) fn known_length(&self, queue: &Queue) -> Option<u64> {
+        let is_all = self.pattern.as_str() == "*" && self.caseless.is_none();
+        match self.pools {
+            _ if !is_all || *self.visible != Visible::All => None,
+            None => Some(queue.tube_count()),
+            Some(PoolView::Folded) => Some(queue.tube_count() - queue.pooled_tube_count()),
+            Some(PoolView::TubesOf(_)) => None,
+        }
+    }
+
+    /// Whether a tube has a row of its own. This costs much less than the row.
+    pub(super) fn has_row(&self, queue: &Queue, name: &TubeName, id: TubeId) -> bool {
+        let (text, pool) = (name.as_str(), || self.pool_of(queue, name, id).map(TubeName::as_str));
+        self.pattern.matches(text)
+            && self.caseless.as_ref().is_none_or(|it| it.matches(&text.to_ascii_lowercase()))
+            && self.visible.has(text)
+            && match self.pools {
+                None => true,
+                Some(PoolView::Folded) => !pool().is_some_and(|pool| self.pattern.matches(pool)),
+                Some(PoolView::TubesOf(wanted)) => pool() == Some(wanted),
+            }
+    }
+
+    /// The row of a tube that [has one](Self::has_row).
     pub(super) fn row(
         &self,
         queue: &Queue,
         name: &TubeName,
         id: TubeId,
         now: LogicalTime,
-    ) -> Option<TubeRow> {
-        if !self.pattern.matches(name.as_str()) || !self.visible.has(name.as_str()) {
-            return None;
-        }
-        let pool =
-            queue.pool_of(id).filter(|pool| *pool != name && !self.hidden_pools.contains(*pool));
+    ) -> TubeRow {
+        let pool = self.pool_of(queue, name, id);
         let pool_tubes = queue.pool_size(id).filter(|_| !self.hidden_pools.contains(name));
-        let sums = match (self.pools, pool.map(TubeName::as_str)) {
-            (Some(PoolView::Folded), Some(pool)) if self.pattern.matches(pool) => return None,
-            (Some(PoolView::TubesOf(wanted)), pool) if pool != Some(wanted.as_str()) => {
-                return None;
-            }
+        let sums = match (self.pools, pool) {
             (Some(PoolView::Folded), None) if pool_tubes.is_some() => queue.pool_stats(id, now),
             _ => None,
         };
@@ -84,7 +103,11 @@ impl<'a> Listing<'a> {
         }
         let waits_since = stats.head_wait.map(|wait| now.before(wait));
         let hold = hold_of(queue, id, &stats);
-        Some(TubeRow { stats, waits_since, is_sum, pool: pool.cloned(), pool_tubes, hold })
+        TubeRow { stats, waits_since, is_sum, pool: pool.cloned(), pool_tubes, hold }
+    }
+
+    fn pool_of<'q>(&self, queue: &'q Queue, name: &TubeName, id: TubeId) -> Option<&'q TubeName> {
+        queue.pool_of(id).filter(|pool| *pool != name && !self.hidden_pools.contains(*pool))
     }
 }
 

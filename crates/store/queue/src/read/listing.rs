@@ -1,6 +1,7 @@
 //! Resumable listings of tubes, jobs and workers. Each step must be bounded, because clients wait
 //! while it runs.
 
+use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
@@ -50,6 +51,16 @@ impl Queue {
         tubes.take_while(move |(name, _)| {
             name.as_str().strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || !is_name)
         })
+    }
+
+    /// The number of tubes.
+    pub fn tube_count(&self) -> u64 {
+        self.tubes.len() as u64
+    }
+
+    /// The tubes that have a pause. It may be over already, if its timer has not fired yet.
+    pub fn paused_tubes(&self) -> &BTreeSet<TubeId> {
+        &self.deadlines.paused
     }
 
     /// The statistics of a tube, which must exist.

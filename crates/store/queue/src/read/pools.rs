@@ -69,6 +69,11 @@ impl Queue {
         self.shaped.pools.get(&id).map(|pool| pool.tubes - 1)
     }
 
+    /// The sum of [`Self::pool_size`] over all pools.
+    pub fn pooled_tube_count(&self) -> u64 {
+        self.shaped.pools.keys().filter_map(|id| self.pool_size(*id)).sum()
+    }
+
     /// The statistics of a pool's own tube, with the jobs of all its tubes.
     pub fn pool_stats(&self, id: TubeId, now: LogicalTime) -> Option<TubeStats> {
         let pool = self.shaped.pools.get(&id)?;

@@ -36,17 +36,25 @@ pub(crate) struct Deadlines {
     others: BTreeSet<(LogicalTime, Timer)>,
     /// [`Timer::Age`]. Those of a backlog lie in the past, and would come before all others until it is gone.
     ages: BTreeSet<(LogicalTime, Timer)>,
+    /// The tubes that have a [`Timer::Pause`], so that a listing finds them without visiting all others.
+    pub(crate) paused: BTreeSet<TubeId>,
 }
 
 impl Deadlines {
     pub(crate) fn add(&mut self, at: LogicalTime, timer: Timer) {
         let added = self.index(timer).insert((at, timer));
         assert!(added, "{timer:?} is set twice at {at:?}");
+        if let Timer::Pause(tube) = timer {
+            self.paused.insert(tube);
+        }
     }
 
     pub(crate) fn remove(&mut self, at: LogicalTime, timer: Timer) {
         let removed = self.index(timer).remove(&(at, timer));
         assert!(removed, "{timer:?} is not set at {at:?}");
+        if let Timer::Pause(tube) = timer {
+            self.paused.remove(&tube);
+        }
     }
 
     pub(crate) fn first(&self) -> Option<(LogicalTime, Timer)> {

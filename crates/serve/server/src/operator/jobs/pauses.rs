@@ -24,9 +24,10 @@ impl Operator {
         let covers_new = self.pause_new_tubes(&pattern, seconds).await?;
         let listing =
             self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
-        self.each_tube_named(&listing, None, usize::MAX, |tube| {
-            shortened += u64::from(seconds > 0 && tube.stats.pause_time_left > seconds.into());
-            names.push(tube.stats.name);
+        self.each_tube_named(&listing, None, usize::MAX, |queue, _, id, now| {
+            let tube = queue.stats_of_tube(id, now);
+            shortened += u64::from(seconds > 0 && tube.pause_time_left > seconds.into());
+            names.push(tube.name);
         })
         .await;
         let is_unknown = names.is_empty();

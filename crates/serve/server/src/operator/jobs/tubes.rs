@@ -14,7 +14,7 @@ use beanpole_protocol::admin::{
     TubesPage, TubesRequest, WAITS_MAX, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubeName, TubePattern};
-use beanpole_queue::{Hold, LogicalTime, Peer, Queue, SessionId, TubeStats, Worker};
+use beanpole_queue::{Hold, LogicalTime, Peer, Queue, SessionId, TubeId, TubeStats, Worker};
 use beanpole_raft::Refusal;
 
 /// How many tubes or sessions are read in one go, while clients wait.
@@ -49,39 +49,26 @@ impl Operator {
         let pattern = pattern_of(if folded.is_some() { "*" } else { &request.pattern })?;
         let length = page_length(request.limit);
         let after = request.after.as_deref().map(rank_of).transpose()?;
-        // Later pages by name look at their own tubes only, or a list of all would take quadratic time.
-        let (behind, most) = match (&after, request.sort) {
-            (Some((_, name)), TubeSort::Name) if folded.is_none() => {
-                (Some(name.clone()), length + 1)
-            }
-            _ => (None, usize::MAX),
-        };
-        let (mut matching, mut paused) = (0, Vec::new());
-        if after.is_none() && *visible == Visible::All {
-            self.member.read(|queue, now| {
-                let patterns =
-                    queue.pattern_pauses().patterns(now).filter(|it| it.overlaps(&pattern));
-                paused.extend(patterns.take(PAUSED_NAMES_MAX).map(ToString::to_string));
-            });
-        }
-        // One more than a page tells whether there is another.
-        let mut page: BTreeMap<Rank, TubeRow> = BTreeMap::new();
         let mut listing =
             self.member.read(|queue, _| Listing::new(queue, &pattern, visible, pools));
+        listing.caseless = folded;
+        let (mut matching, mut paused) = (0, Vec::new());
+        if after.is_none() {
+            (matching, paused) = self.totals(&listing).await;
+        }
         if self.member.read(|queue, _| listing.has_sums(queue)) {
             listing.pool_waits = self.pool_waits().await;
         }
-        self.each_tube_named(&listing, behind, most, |tube| {
-            let name = tube.stats.name.as_str();
-            if folded.as_ref().is_some_and(|it| !it.matches(&name.to_ascii_lowercase())) {
-                return;
-            }
-            matching += u64::from(after.is_none());
-            if after.is_none() && tube.stats.pause_time_left > 0 && paused.len() < PAUSED_NAMES_MAX
-            {
-                paused.push(name.to_owned());
-            }
-            let rank = (Reverse(tube.value(request.sort)), tube.stats.name.clone());
+        // Only names have an index. One for another order would have to be updated by every put and reserve.
+        let (behind, most) = match request.sort {
+            TubeSort::Name => (after.as_ref().map(|(_, name)| name.clone()), length + 1),
+            _ => (None, usize::MAX),
+        };
+        // One more than a page tells whether there is another.
+        let mut page: BTreeMap<Rank, TubeRow> = BTreeMap::new();
+        self.each_tube_named(&listing, behind, most, |queue, name, id, now| {
+            let tube = listing.row(queue, name, id, now);
+            let rank = (Reverse(tube.value(request.sort)), name.clone());
             let end = page.last_key_value().filter(|_| page.len() > length);
             if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
                 page.insert(rank, tube);
@@ -102,6 +89,44 @@ impl Operator {
             tubes.extend(self.dropped_tube(&listing));
         }
         Ok(Reply::Tubes(TubesPage { tubes, matching, paused, next }))
+    }
+
+    /// The number of rows of a list, and its first paused patterns and tubes.
+    async fn totals(&self, listing: &Listing<'_>) -> (u64, Vec<String>) {
+        let mut paused = BTreeSet::new();
+        let mut note_pause = |queue: &Queue, id, now| {
+            let TubeStats { name, pause_time_left, .. } = queue.stats_of_tube(id, now);
+            if pause_time_left > 0 && listing.has_row(queue, &name, id) {
+                paused.insert(name);
+            }
+            if paused.len() > PAUSED_NAMES_MAX {
+                paused.pop_last();
+            }
+            paused.len() < PAUSED_NAMES_MAX
+        };
+        let known = self.member.read(|queue, now| {
+            let ids = queue.paused_tubes();
+            let length = listing.known_length(queue).filter(|_| ids.len() <= SLICE)?;
+            ids.iter().for_each(|id| _ = note_pause(queue, *id, now));
+            Some(length)
+        });
+        let (mut length, mut has_room) = (known.unwrap_or(0), true);
+        if known.is_none() {
+            self.each_tube_named(listing, None, usize::MAX, |queue, _, id, now| {
+                length += 1;
+                if has_room && queue.paused_tubes().contains(&id) {
+                    has_room = note_pause(queue, id, now);
+                }
+            })
+            .await;
+        }
+        self.member.read(|queue, now| {
+            let patterns = queue.pattern_pauses().patterns(now);
+            let is_shown = *listing.visible == Visible::All;
+            let patterns = patterns.filter(|it| is_shown && it.overlaps(listing.pattern));
+            let all = patterns.map(ToString::to_string).chain(paused.into_iter().map(String::from));
+            (length, all.take(PAUSED_NAMES_MAX).collect())
+        })
     }
 
     /// The queue knows only the wait of the tube whose turn is next, which hides one that is far behind.
@@ -138,21 +163,21 @@ impl Operator {
         Some(TubeStatus { activity: Some(activity), ..TubeStatus::empty(name.into()) })
     }
 
-    /// Calls `each` for at most `most` tubes that match, by name, behind one of them. Clients are served between
+    /// Calls `each` for at most `most` tubes that have a row, by name, behind one of them. Clients are served between
     /// slices.
     pub(in crate::operator) async fn each_tube_named(
         &self,
         listing: &Listing<'_>,
         mut behind: Option<TubeName>,
         mut most: usize,
-        mut each: impl FnMut(TubeRow) + Send,
+        mut each: impl FnMut(&Queue, &TubeName, TubeId, LogicalTime) + Send,
     ) {
         let mut slice = |queue: &Queue, now| {
             let tubes: Vec<_> =
                 queue.tubes_named(listing.pattern, behind.as_ref()).take(SLICE).collect();
-            let rows = tubes.iter().filter_map(|(name, id)| listing.row(queue, name, *id, now));
-            for row in rows.take(most) {
-                each(row);
+            let rows = tubes.iter().filter(|(name, id)| listing.has_row(queue, name, *id));
+            for (name, id) in rows.take(most) {
+                each(queue, name, *id, now);
                 most -= 1;
             }
             behind = tubes.last().map(|(name, _)| (*name).clone());
