@@ -21,8 +21,9 @@ use std::ops::RangeBounds;
 /// The number of early keys above which changes also advance the walk.
 pub(crate) const EARLY_KEYS_MAX: usize = 4096;
 
-/// The number of entries by which such a change advances the walk.
-pub(crate) const WALK_ON: usize = 32;
+/// The number of entries by which such a change advances the walk. Clients wait for these copies: one eviction changes
+/// 4,096 jobs, and a copy takes about 0.3 µs. A copy also needs much more memory than the early key that it may save.
+pub(crate) const WALK_ON: usize = 3;
 
 /// A table entry. Only part of it is persisted; a restore derives the rest from other tables.
 pub(crate) trait Recorded {
@@ -282,6 +283,18 @@ mod tests {
         let (copies, over) = fetch(&mut table, usize::MAX);
         assert!(over);
         assert_eq!(sorted(copies), (0..entries).map(|key| (key, key)).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_change_copies_at_most_four_entries() {
+        let entries = 100 * u32::try_from(EARLY_KEYS_MAX).expect("it is small");
+        let mut table = table((0..entries).map(|key| (key, key)));
+        table.freeze();
+        for key in (0..entries).rev().take(2 * EARLY_KEYS_MAX) {
+            let before = table.copies_waiting();
+            table.remove(&key);
+            assert!(table.copies_waiting() <= before + 4);
+        }
     }
 
     #[test]
