@@ -5,11 +5,12 @@
 
 use bytes::Bytes;
 
-/// The length of one read. All [open files](super::OPEN_FILES_MAX) together keep at most 1 MiB.
-const WINDOW_BYTES: usize = 4 << 10;
+/// A read ends with the last page of its body. The next page was not announced with the body, so the main thread would wait
+/// for the disk once in each file. All [open files](super::OPEN_FILES_MAX) together keep at most 1.25 MiB.
+const PAGE_BYTES: usize = 4 << 10;
 
 /// Too few longer bodies would fit into a window.
-const BODY_BYTES_MAX: usize = WINDOW_BYTES / 4;
+const BODY_BYTES_MAX: usize = PAGE_BYTES / 4;
 
 /// The part of one file that was last read ahead. Files never change, so it is never out of date.
 #[derive(Default)]
@@ -31,7 +32,8 @@ impl ReadAhead {
     ) -> Result<Bytes, E> {
         let is_next = std::mem::replace(&mut self.next, offset + length as u64) == offset;
         if is_next && length <= BODY_BYTES_MAX && self.find(offset, length).is_none() {
-            let window_bytes = (bodies_end - offset).min(WINDOW_BYTES as u64) as usize;
+            let window_bytes =
+                (self.next.next_multiple_of(PAGE_BYTES as u64).min(bodies_end) - offset) as usize;
             // An error after the body, such as a bad sector, must not cost the body.
             (self.start, self.window) = (offset, read(offset, window_bytes).unwrap_or_default());
         }
@@ -72,8 +74,8 @@ mod tests {
     }
 
     #[test]
-    fn bodies_in_sequence_share_reads_that_end_with_the_last_one() {
-        assert_eq!(reads(0..BODIES, BODIES * BODY), [4096, 4096, 4096, 4096, 4000]);
+    fn bodies_in_sequence_share_reads_that_end_with_a_page_or_the_last_one() {
+        assert_eq!(reads(0..BODIES, BODIES * BODY), [4096, 4192, 4288, 4184, 3800]);
     }
 
     #[test]
@@ -83,6 +85,6 @@ mod tests {
 
     #[test]
     fn an_error_after_a_body_does_not_cost_it() {
-        assert_eq!(reads(0..2, 2 * BODY), [4096, BODY, 4096, BODY]);
+        assert_eq!(reads(0..2, 2 * BODY), [4096, BODY, 3896, BODY]);
     }
 }

@@ -11,7 +11,7 @@ use super::dispatch::{Observer, Progress};
 use crate::ids::JobId;
 use crate::log::{Batch, OperatorAction, Part};
 use crate::state::work::{WORK_QUOTA_JOBS, Work};
-use crate::state::{Body, Order, Queue, Timer};
+use crate::state::{Order, Queue, Timer};
 
 /// The number of cold jobs that are located together, with parallel reads.
 const EXPECTED_JOBS: usize = 32;
@@ -198,9 +198,7 @@ impl Queue {
         };
         if batch.parts.iter().any(is_copy) {
             for job in jobs.iter().filter_map(|id| self.find_job(*id)) {
-                if let Body::Cold(at) = job.body {
-                    self.cold.expect_body(at);
-                }
+                self.expect_body(&job.body);
             }
         }
     }

@@ -202,6 +202,13 @@ impl Queue {
         self.job_counts.hot_bytes
     }
 
+    /// Has the cold store begin to read a body, if it is there.
+    pub fn expect_body(&self, body: &Body) {
+        if let Body::Cold(at) = body {
+            self.cold.expect_body(*at);
+        }
+    }
+
     /// Reads the body of a job from memory or the cold store. If it is unreadable, the store is told.
     pub(crate) fn body_of(&self, job: JobId, body: &Body) -> Option<Bytes> {
         let read = match body {

@@ -134,6 +134,8 @@ impl Operator {
             }
             jobs.push(id);
             if is_copied {
+                // The disk then works during the commit. The step cannot pause, so clients would wait for it afterwards.
+                queue.expect_body(job.body());
                 bodies.push(job.body().length());
                 copied_bytes += job.body().length();
                 cold_bodies += usize::from(matches!(job.body(), Body::Cold(_)));
