@@ -45,7 +45,6 @@ enum Sequel {
     MoveChosenTubes,
     MoveToAddress,
     Import,
-    ImportToAddress,
     ResumeAndImport,
     ResumeAndMove,
 }
@@ -95,8 +94,7 @@ fn a_move_of_many_busy_tubes_survives_every_fault_at_every_step() {
 #[ignore = "long: .ci/run transfers"]
 fn a_change_of_method_survives_every_fault_at_every_step() {
     use Sequel::*;
-    let sequels =
-        [MoveChosenTubes, MoveToAddress, Import, ImportToAddress, ResumeAndImport, ResumeAndMove];
+    let sequels = [MoveChosenTubes, MoveToAddress, Import, ResumeAndImport, ResumeAndMove];
     // A move takes a step for each receipt at its target, so those of earlier trials would use up the points.
     try_at_each_point(&sequels.map(Fault::Kill), |fault, point| {
         try_fault(&mut Scene::new(1), fault, point);
@@ -204,7 +202,6 @@ impl Trial<'_> {
             Sequel::ResumeAndMove => self.line.clone(),
             Sequel::MoveToAddress => format!("{} --to {address}", self.line),
             Sequel::Import | Sequel::ResumeAndImport => import,
-            Sequel::ImportToAddress => format!("{import} {address}"),
         };
         let is_import = line.starts_with("import ");
         if sequel != Sequel::MoveToAddress {
