@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use beanpole_client::Client;
 use beanpole_metrics::{Board, Family, PHASE_NO_MEMBER, RefusalCounters};
 use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::endpoint::failed_lookups;
+use beanpole_system::periodic;
 use beanpole_system::throttle::Throttle;
 
 /// The time between two copies.
@@ -43,7 +42,7 @@ impl Figures {
         loop {
             let (phase, families) = self.read();
             board.post(phase.to_owned(), families);
-            sleep(COPY_INTERVAL).await;
+            periodic::next(COPY_INTERVAL).await;
         }
     }
 

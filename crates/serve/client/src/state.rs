@@ -128,6 +128,8 @@ pub(super) struct Trunk {
     pub(super) pieces: AtomicU64,
     /// The member does not answer in time.
     pub(super) is_silent: AtomicBool,
+    /// A ping is overdue, so the other connections must check their members too.
+    pub(super) is_failing: AtomicBool,
     /// The member has refused a session in this round of [`Members::watch`].
     pub(super) is_refusing: AtomicBool,
     /// For how many rounds it has been connected.

@@ -83,6 +83,7 @@ impl Trunk {
             last_pong: AtomicU64::new(0),
             pieces: AtomicU64::new(0),
             is_silent: AtomicBool::new(false),
+            is_failing: AtomicBool::new(false),
             is_refusing: AtomicBool::new(false),
             rounds: AtomicU32::new(0),
         });
@@ -275,7 +276,13 @@ impl Trunk {
         while let Some(incoming) = decoder.next_incoming(input)? {
             match incoming {
                 Incoming::Frame(frame) => self.take(members, frame),
-                Incoming::Offer(offer) => *self.offer.lock() = Arc::new(offer),
+                Incoming::Offer(offer) => {
+                    let term = offer.term;
+                    let last = std::mem::replace(&mut *self.offer.lock(), Arc::new(offer));
+                    if term > last.term {
+                        members.wake_keepalives();
+                    }
+                }
                 Incoming::Stats(stats) => {
                     let Some(session) = self.session(stats.channel) else { continue };
                     session.keep_stats(stats);
