@@ -34,17 +34,17 @@ const ACTIONS: [(&str, &str, &str, &str); 8] = [
 /// Enough for several steps.
 const MANY: u64 = 3000;
 
-struct Case {
-    name: &'static str,
+pub(super) struct Case {
+    pub(super) name: &'static str,
     state: &'static str,
     line: String,
     address: String,
-    interface: Interface,
-    tube: String,
+    pub(super) interface: Interface,
+    pub(super) tube: String,
 }
 
 impl Case {
-    fn all(purpose: &str) -> impl Iterator<Item = Self> {
+    pub(super) fn all(purpose: &str) -> impl Iterator<Item = Self> {
         let pairs = ACTIONS
             .into_iter()
             .flat_map(|it| [(it, Interface::CommandLine), (it, Interface::Console)]);
@@ -55,7 +55,7 @@ impl Case {
         })
     }
 
-    fn ask(&self, scene: &Scene) -> (Question, String) {
+    pub(super) fn ask(&self, scene: &Scene) -> (Question, String) {
         match self.interface {
             Interface::CommandLine => scene.type_in(&format!("tube {}", self.line)),
             Interface::Console if self.name == "retry" => scene.open(&self.address, "/retry"),
@@ -64,7 +64,7 @@ impl Case {
     }
 
     /// Puts delayed jobs, which no action selects.
-    fn put(client: &mut Client, jobs: u64) -> Vec<String> {
+    pub(super) fn put(client: &mut Client, jobs: u64) -> Vec<String> {
         client
             .send("put 0 3600 600 1\r\nx\r\n".repeat(jobs as usize).as_bytes())
             .expect("the member answers");
@@ -74,7 +74,7 @@ impl Case {
     }
 
     /// Brings jobs into the state that the action selects.
-    fn select(&self, client: &mut Client, ids: &[String]) {
+    pub(super) fn select(&self, client: &mut Client, ids: &[String]) {
         for ids in ids.chunks(100) {
             let then = |id| match self.state {
                 "buried" => format!("bury {id} 0"),
@@ -102,7 +102,7 @@ impl Case {
         }
     }
 
-    fn says(&self, result: &str, jobs: u64) -> bool {
+    pub(super) fn says(&self, result: &str, jobs: u64) -> bool {
         match self.interface {
             Interface::CommandLine => result.contains(&format!(": {jobs}\r\n")),
             Interface::Console => result.replace(',', "").contains(&format!("Done: {jobs} jobs.")),

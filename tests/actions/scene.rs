@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::console::{Form, Visitor, flags};
 use crate::metrics::member_port;
 use crate::support::{
-    Client, Cluster, ClusterOptions, Machine, PATIENCE, cluster_options, wait_until,
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, cluster_options, run_to_end, wait_until,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +73,13 @@ impl Scene {
 
     pub(super) fn command(&self, line: &str) -> Command {
         self.host.command(&format!("{line} -b {}", self.cluster.data(self.member).display()))
+    }
+
+    #[track_caller]
+    pub(super) fn output(&self, line: &str) -> String {
+        let ended = run_to_end(&mut self.command(line)).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        ended.stdout
     }
 
     /// Runs a command at a terminal until it asks. Returns what it has printed.

@@ -8,13 +8,6 @@ use crate::support::run_to_end;
 const PUT_FAILOVERS: u64 = 3;
 
 impl Scene {
-    #[track_caller]
-    fn output(&self, line: &str) -> String {
-        let ended = run_to_end(&mut self.command(line)).expect("it ends");
-        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
-        ended.stdout
-    }
-
     fn form(&self, address: &str, action: &'static str, typed: &[(&str, &str)]) -> Question {
         let form = Form::of(&self.visitor.get(address).body, action);
         Question::Shown(

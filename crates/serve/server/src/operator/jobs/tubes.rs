@@ -20,6 +20,9 @@ use beanpole_raft::Refusal;
 /// How many tubes or sessions are read in one go, while clients wait.
 const SLICE: usize = 512;
 
+/// How many rows of a list are made in one go, which takes about 2 ms. With fewer, a sorted list would mostly pause.
+const SLICE_ROWS: usize = 2048;
+
 /// How many tubes are read in one go for metrics.
 const SLICE_TUBES: usize = 256;
 
@@ -174,14 +177,14 @@ impl Operator {
     ) {
         let mut slice = |queue: &Queue, now| {
             let tubes: Vec<_> =
-                queue.tubes_named(listing.pattern, behind.as_ref()).take(SLICE).collect();
+                queue.tubes_named(listing.pattern, behind.as_ref()).take(SLICE_ROWS).collect();
             let rows = tubes.iter().filter(|(name, id)| listing.has_row(queue, name, *id));
             for (name, id) in rows.take(most) {
                 each(queue, name, *id, now);
                 most -= 1;
             }
             behind = tubes.last().map(|(name, _)| (*name).clone());
-            tubes.len() == SLICE && most > 0
+            tubes.len() == SLICE_ROWS && most > 0
         };
         while self.member.read(&mut slice) {
             sleep(SLICE_PAUSE).await;
