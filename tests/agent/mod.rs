@@ -9,6 +9,7 @@ mod leaving_tests;
 mod moving_tests;
 mod permission_tests;
 mod pipeline_tests;
+mod quiet_tests;
 mod report_tests;
 mod serving_tests;
 mod setting_tests;

@@ -3,8 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::support::{
-    Cluster, Load, Traffic, Verdict, agent_before, alone, cluster_of, longest_gap, now,
+    Cluster, Load, Traffic, Verdict, agent_before, alone, cluster_of, left_out, longest_gap, now,
     number_from_environment, slowest_write,
 };
 
@@ -65,6 +67,54 @@ fn each_restarted_member_causes_only_a_pause() {
         },
         Cluster::restart,
     );
+}
+
+/// A follower serves on. If the agent had to find out by its pings that the old leader does not, it would wait 800 ms.
+#[test]
+#[ignore = "long: .ci/run long"]
+fn only_a_leader_whose_disk_hangs_sends_the_agent_away() {
+    let _alone = alone();
+    for still_leads in [true, false] {
+        let mut cluster = cluster_of(3);
+        let agent = agent_before(&cluster);
+        let (hung, mut worker, mut producer) = (cluster.leader(), agent.client(), agent.client());
+        assert_eq!(producer.put("0 0 600", b"held").expect("a reply"), "INSERTED 1");
+        let mut holder = agent.client();
+        holder.expect("reserve", "RESERVED 1 4\r\nheld");
+        worker.send(b"reserve\r\n").expect("it reads");
+        if !still_leads {
+            // Idle sessions stay where they are.
+            let follower = cluster.follower_beside(hung);
+            let to = cluster.id(follower);
+            cluster.change(hung, &json!({"do": "transfer", "to": to})).expect("it hands over");
+        }
+        if let Err(why) = cluster.hang(hung) {
+            return left_out(&format!("a disk that hangs: {why}"));
+        }
+        let (began, mut longest) = (now(), Duration::ZERO);
+        for id in (2..).take_while(|_| now() < began + BETWEEN) {
+            let sent = now();
+            assert_eq!(
+                producer.put("0 0 600", b"next").expect("a reply"),
+                format!("INSERTED {id}")
+            );
+            assert_eq!(worker.reply_line().expect("a reply"), format!("RESERVED {id} 4\r\nnext"));
+            worker.expect(&format!("delete {id}"), "DELETED");
+            worker.send(b"reserve\r\n").expect("it reads");
+            longest = longest.max(now() - sent);
+        }
+        let log = agent.log();
+        eprintln!(
+            "the slowest job took {longest:?}; the hung member was the leader: {still_leads}"
+        );
+        assert_eq!(
+            log.contains("failing over its sessions: the member closed"),
+            still_leads,
+            "{log}"
+        );
+        assert!(longest < Duration::from_millis(750), "{longest:?}\n{log}\n{}", cluster.logs());
+        holder.expect("touch 1", "TOUCHED");
+    }
 }
 
 #[test]

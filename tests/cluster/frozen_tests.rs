@@ -87,3 +87,27 @@ fn after_a_pause_of_all_members_connections_and_reservations_still_exist() {
     assert!(collector.is_silent_for(Duration::from_secs(3)), "{:?}", collector.unread());
     keepers.check(&cluster, 0);
 }
+
+/// The members of one host, or of one hypervisor, do not resume at exactly the same moment.
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_leader_that_resumes_a_moment_after_its_followers_usually_stays() {
+    const PAUSES: usize = 8;
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let mut elections = 0;
+    for _ in 0..PAUSES {
+        cluster.wait_in_step();
+        std::thread::sleep(Duration::from_millis(500));
+        let leader = cluster.leader();
+        (0..3).for_each(|member| cluster.freeze(member));
+        std::thread::sleep(Duration::from_millis(600));
+        (0..3).filter(|member| *member != leader).for_each(|member| cluster.thaw(member));
+        std::thread::sleep(Duration::from_millis(60));
+        cluster.thaw(leader);
+        std::thread::sleep(Duration::from_millis(300));
+        elections += usize::from(cluster.leader() != leader);
+    }
+    // On a busy machine, the moment is sometimes longer.
+    assert!(elections < PAUSES / 2, "{elections} elections\n{}", cluster.logs());
+}

@@ -6,7 +6,8 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use tokio::time::{Interval, MissedTickBehavior, Sleep, interval_at, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Sleep, sleep, timeout};
 
 use crate::clock::since_boot;
 use crate::simulated::world;
@@ -21,13 +22,26 @@ pub fn next(period: Duration) -> Sleep {
     sleep(time_to_next(since_boot().saturating_sub(origin), period))
 }
 
-/// Ticks at each multiple of `period`, and skips those that it has missed. The first tick is the last multiple, so it
-/// is due at once.
-pub fn interval(period: Duration) -> Interval {
-    let next = next(period).deadline();
-    let mut interval = interval_at(next.checked_sub(period).unwrap_or(next), period);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    interval
+/// Lets frequent housekeeping run when its thread is awake anyway, which is about ten times a second.
+#[derive(Debug, Default)]
+pub struct Rounds(Notify);
+
+impl Rounds {
+    /// The least time between two rounds, unless there is news.
+    pub const PAUSE_MIN: Duration = Duration::from_millis(80);
+
+    /// A task goes on after this time even without a round.
+    const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+    /// Wakes all tasks that wait.
+    pub fn begin(&self) {
+        self.0.notify_waiters();
+    }
+
+    /// Waits for the next round. Cancel-safe.
+    pub async fn next(&self) {
+        drop(timeout(Self::PAUSE_MAX, self.0.notified()).await);
+    }
 }
 
 fn time_to_next(elapsed: Duration, period: Duration) -> Duration {

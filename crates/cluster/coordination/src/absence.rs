@@ -27,9 +27,9 @@ impl Absence {
         std::mem::replace(&mut self.ticks_left, ticks(RETURN)) == 0
     }
 
-    /// Counts a tick. `next_key` is that of the local queue, if it is up to date.
-    pub(super) fn tick(&mut self, next_key: Option<u64>) {
-        self.ticks_left = self.ticks_left.saturating_sub(1);
+    /// Counts the ticks that have `passed`. `next_key` is that of the local queue, if it is up to date.
+    pub(super) fn pass(&mut self, passed: u64, next_key: Option<u64>) {
+        self.ticks_left = self.ticks_left.saturating_sub(passed);
         if self.ticks_left == 0 {
             self.next_key = next_key.or(self.next_key);
         }

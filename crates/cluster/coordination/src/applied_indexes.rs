@@ -11,16 +11,22 @@ use super::lease::ticks;
 /// a slow disk: else a member with such a disk would never be in step under load.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
-/// The last entry that was applied at each tick of the last second, oldest first.
+/// The last entry that was applied at each beat of the last second and at the one before, oldest first.
 #[derive(Debug, Default)]
-pub struct AppliedIndexes(Mutex<VecDeque<u64>>);
+pub struct AppliedIndexes(Mutex<VecDeque<Applied>>);
+
+#[derive(Debug)]
+struct Applied {
+    tick: u64,
+    index: u64,
+}
 
 impl AppliedIndexes {
-    /// Adds the entry `applied`, the last one applied at this tick.
-    pub fn push(&self, applied: u64) {
+    /// Adds the last entry that is applied at `tick`, which is later than the previous one.
+    pub fn push(&self, tick: u64, index: u64) {
         let mut indexes = self.0.lock();
-        indexes.push_back(applied);
-        if indexes.len() as u64 > ticks(LAG_MAX) {
+        indexes.push_back(Applied { tick, index });
+        while indexes.get(1).is_some_and(|second| second.tick + ticks(LAG_MAX) <= tick) {
             indexes.pop_front();
         }
     }
@@ -28,8 +34,8 @@ impl AppliedIndexes {
     /// The last entry applied a second ago; `None` if this process has not run for so long.
     pub fn a_second_ago(&self) -> Option<u64> {
         let indexes = self.0.lock();
-        let is_full = indexes.len() as u64 == ticks(LAG_MAX);
-        indexes.front().copied().filter(|_| is_full)
+        let (oldest, newest) = (indexes.front()?, indexes.back()?);
+        (oldest.tick + ticks(LAG_MAX) <= newest.tick).then_some(oldest.index)
     }
 }
 
@@ -40,12 +46,11 @@ mod tests {
     #[test]
     fn what_was_applied_a_second_ago_is_known_after_a_second() {
         let applied_indexes = AppliedIndexes::default();
-        let length = ticks(LAG_MAX);
-        (1..length).for_each(|applied| applied_indexes.push(applied));
+        (0..10).for_each(|beat| applied_indexes.push(5 * beat, 100 + beat));
         assert_eq!(applied_indexes.a_second_ago(), None, "the process has just begun");
-        applied_indexes.push(length);
-        assert_eq!(applied_indexes.a_second_ago(), Some(1));
-        applied_indexes.push(length + 1);
-        assert_eq!(applied_indexes.a_second_ago(), Some(2));
+        applied_indexes.push(51, 110);
+        assert_eq!(applied_indexes.a_second_ago(), Some(100));
+        applied_indexes.push(55, 111);
+        assert_eq!(applied_indexes.a_second_ago(), Some(101));
     }
 }

@@ -76,6 +76,11 @@ impl Crowding {
         }
     }
 
+    /// True if handshakes are paced. The pace then has to be adjusted at every tick.
+    pub fn is_pacing(&self) -> bool {
+        !self.0.lock().pause.is_zero()
+    }
+
     /// The least time between two handshakes at one port. Clients drop a new connection to a member that does not keep
     /// up, so it spends little time on them.
     pub fn handshake_pause(&self, keeps_up: bool) -> Duration {

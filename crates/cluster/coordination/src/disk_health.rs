@@ -1,4 +1,4 @@
-//! Judges at every tick whether this member's disk keeps up, from how far the log is synced.
+//! Judges at every beat whether this member's disk keeps up, from how far the log is synced.
 
 use std::time::Duration;
 
@@ -32,15 +32,16 @@ pub enum DiskHealth {
     Full,
 }
 
-/// What earlier ticks have shown.
+/// What earlier beats have shown.
 #[derive(Debug, Default)]
 pub struct DiskWatch {
     synced: u64,
-    /// For how many ticks nothing was synced though entries waited.
-    stuck_ticks: u64,
-    /// For how many ticks the log has waited for free space.
-    full_ticks: u64,
-    /// How many of the `stuck_ticks` the size of the waiting entries explains.
+    /// The tick at which entries were first seen waiting, if none was synced since.
+    stuck_since: Option<u64>,
+    /// The tick at which the log was first seen waiting for free space, if it still does.
+    full_since: Option<u64>,
+    is_logged_as_full: bool,
+    /// How many ticks of a wait the size of the entries explains.
     allowed_ticks: u64,
     /// What the cluster's timeouts add to [`SLOW_AFTER`].
     extension: Duration,
@@ -57,17 +58,18 @@ impl DiskWatch {
         self.allowed_ticks = bytes as u64 * ticks(Duration::from_secs(1)) / WRITE_RATE_MIN;
     }
 
-    /// Judges the disk at a tick: `synced` is the last entry on disk, `last` the last one of the
-    /// log.
-    pub fn tick(&mut self, synced: u64, last: u64, waits_for_room: bool) -> DiskHealth {
-        let is_syncing = synced != self.synced || synced >= last;
-        self.synced = synced;
-        self.stuck_ticks = if is_syncing { 0 } else { self.stuck_ticks + 1 };
-        self.log_full_disk(waits_for_room);
-        self.full_ticks = if waits_for_room { self.full_ticks + 1 } else { 0 };
+    /// Judges the disk at `tick`: `synced` is the last entry on disk, `last` the last one of the log.
+    pub fn judge(&mut self, tick: u64, synced: u64, last: u64, waits_for_room: bool) -> DiskHealth {
+        let has_synced = std::mem::replace(&mut self.synced, synced) != synced;
+        let stuck_since = self.stuck_since.filter(|_| !has_synced);
+        self.stuck_since = (synced < last).then(|| stuck_since.unwrap_or(tick));
+        self.full_since = waits_for_room.then(|| self.full_since.unwrap_or(tick));
+        let stuck_ticks = self.stuck_since.map_or(0, |since| tick - since);
+        let full_ticks = self.full_since.map_or(0, |since| tick - since);
+        self.log_full_disk(full_ticks >= ticks(LOGGED_AFTER));
         let slow_after = SLOW_AFTER + self.extension;
-        match self.stuck_ticks.saturating_sub(self.allowed_ticks) {
-            _ if self.full_ticks > ticks(FULL_AFTER) => DiskHealth::Full,
+        match stuck_ticks.saturating_sub(self.allowed_ticks) {
+            _ if full_ticks >= ticks(FULL_AFTER) => DiskHealth::Full,
             stuck if stuck >= ticks(slow_after * 2) => DiskHealth::Hung,
             stuck if stuck >= ticks(slow_after) => DiskHealth::Slow,
             _ => DiskHealth::Well,
@@ -76,13 +78,15 @@ impl DiskWatch {
 
     /// Logs when the write-ahead log begins to wait for free space and when it goes on. Nothing
     /// else says why this member falls behind.
-    fn log_full_disk(&self, waits_for_room: bool) {
-        let logged_after = ticks(LOGGED_AFTER);
-        if waits_for_room && self.full_ticks + 1 == logged_after {
-            tracing::error!(target: "beanpole", "the disk is full: log writes are blocked");
-        }
-        if !waits_for_room && self.full_ticks >= logged_after {
-            tracing::info!(target: "beanpole", "disk space is available: log writes resume");
+    fn log_full_disk(&mut self, is_full: bool) {
+        match (std::mem::replace(&mut self.is_logged_as_full, is_full), is_full) {
+            (false, true) => {
+                tracing::error!(target: "beanpole", "the disk is full: log writes are blocked");
+            }
+            (true, false) => {
+                tracing::info!(target: "beanpole", "disk space is available: log writes resume");
+            }
+            _ => {}
         }
     }
 }
@@ -91,53 +95,55 @@ impl DiskWatch {
 mod tests {
     use super::*;
 
-    const HUNG_AFTER: Duration = Duration::from_millis(600);
-
-    /// The first tick with this health, if all ticks see the same log.
-    fn after(watch: &mut DiskWatch, log: (u64, u64, bool), health: DiskHealth) -> Option<u64> {
+    /// How long after it first sees this log the watch reports `health`, in ms, with beats that are `step` ticks apart.
+    fn after(
+        mut watch: DiskWatch,
+        step: usize,
+        log: (u64, u64, bool),
+        health: DiskHealth,
+    ) -> Option<u64> {
         let (synced, last, waits) = log;
-        (1..=1_000).find(|_| watch.tick(synced, last, waits) == health)
+        assert_eq!(watch.judge(1, 7, 7, false), DiskHealth::Well);
+        let mut beats = (0..1_000).step_by(step);
+        Some(beats.find(|tick| watch.judge(50 + tick, synced, last, waits) == health)? * 20)
     }
 
     #[test]
-    fn a_disk_that_syncs_nothing_is_slow_and_then_hung() {
+    fn a_disk_that_syncs_nothing_is_slow_and_then_hung_however_often_it_is_judged() {
+        for step in [1, 5] {
+            let after = |log, health| after(DiskWatch::default(), step, log, health);
+            assert_eq!(after((7, 7, false), DiskHealth::Slow), None, "nothing to write");
+            assert_eq!(after((7, 8, false), DiskHealth::Slow), Some(300));
+            assert_eq!(after((7, 8, false), DiskHealth::Hung), Some(600));
+            assert_eq!(after((8, 9, false), DiskHealth::Hung), Some(600));
+            assert_eq!(after((7, 8, true), DiskHealth::Full), Some(1000));
+        }
+    }
+
+    #[test]
+    fn the_first_synced_entry_makes_a_disk_well_again() {
         let mut watch = DiskWatch::default();
-        assert_eq!(after(&mut watch, (7, 7, false), DiskHealth::Slow), None, "nothing to write");
-        assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Slow), Some(ticks(SLOW_AFTER)));
-        assert_eq!(
-            after(&mut watch, (7, 8, false), DiskHealth::Hung),
-            Some(ticks(HUNG_AFTER) - ticks(SLOW_AFTER))
-        );
-        assert_eq!(watch.tick(8, 9, false), DiskHealth::Well, "it has synced");
-        assert_eq!(after(&mut watch, (8, 9, false), DiskHealth::Hung), Some(ticks(HUNG_AFTER)));
+        watch.judge(1, 7, 9, true);
+        assert_eq!(watch.judge(100, 7, 9, true), DiskHealth::Full);
+        assert_eq!(watch.judge(101, 8, 9, false), DiskHealth::Well);
+        assert_eq!(watch.judge(115, 8, 9, false), DiskHealth::Well);
+        assert_eq!(watch.judge(116, 8, 9, false), DiskHealth::Slow);
     }
 
     #[test]
     fn only_a_longer_election_timeout_changes_the_limits() {
         for (election_max, slow_after) in [(100, 300), (400, 300), (800, 600)] {
             let election_max = Duration::from_millis(election_max);
-            let mut watch = DiskWatch::new(&Timing { election_max, ..Timing::default() });
-            watch.tick(7, 7, false);
-            let limit = Some(ticks(Duration::from_millis(slow_after)));
-            assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Slow), limit);
-            assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Hung), limit);
+            let watch = || DiskWatch::new(&Timing { election_max, ..Timing::default() });
+            assert_eq!(after(watch(), 1, (7, 8, false), DiskHealth::Slow), Some(slow_after));
+            assert_eq!(after(watch(), 1, (7, 8, false), DiskHealth::Hung), Some(2 * slow_after));
         }
     }
 
     #[test]
     fn a_large_entry_may_take_longer_but_not_forever() {
         let mut watch = DiskWatch::default();
-        watch.tick(7, 7, false);
         watch.allow_for(32 << 20);
-        let limit = ticks(Duration::from_secs(2)) + ticks(SLOW_AFTER);
-        assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Slow), Some(limit));
-    }
-
-    #[test]
-    fn a_log_without_room_is_full_after_a_while_and_well_with_the_first_entry() {
-        let mut watch = DiskWatch::default();
-        watch.tick(7, 7, false);
-        assert_eq!(after(&mut watch, (7, 8, true), DiskHealth::Full), Some(ticks(FULL_AFTER) + 1));
-        assert_eq!(watch.tick(8, 8, false), DiskHealth::Well);
+        assert_eq!(after(watch, 1, (7, 8, false), DiskHealth::Slow), Some(2300));
     }
 }

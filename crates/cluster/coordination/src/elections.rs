@@ -39,6 +39,7 @@ pub struct Elections {
     silence_ticks: u64,
     pause_ticks: u64,
     loyal_ticks: u64,
+    overdue_ticks: u64,
     /// The tick at which a leader last answered.
     heard_at: AtomicU64,
     /// The leader whose links have ended.
@@ -59,6 +60,7 @@ impl Elections {
             silence_ticks: ticks(timing.heartbeat * 3),
             pause_ticks: ticks(timing.election_min),
             loyal_ticks: ticks(timing.election_max),
+            overdue_ticks: ticks(timing.beat_overdue()),
             heard_at: AtomicU64::new(NEVER),
             lost: AtomicU64::new(NOBODY),
             given_up: AtomicU64::new(NO_TERM),
@@ -75,10 +77,26 @@ impl Elections {
         self.asked.store(0, Ordering::Relaxed);
     }
 
+    /// Leaves so many ticks before `tick` out of the leader's silence, because this member did not run in them. The
+    /// leader may have been paused too, and resume a moment later.
+    pub fn excuse(&self, ticks: u64, tick: u64) {
+        let heard_at = self.heard_at.load(Ordering::Relaxed);
+        if heard_at != NEVER {
+            self.heard_at.store(tick.min(heard_at + ticks), Ordering::Relaxed);
+        }
+    }
+
     /// True if the leader has answered shortly before `tick`.
     pub fn is_heard(&self, tick: u64) -> bool {
         let heard_at = self.heard_at.load(Ordering::Relaxed);
         heard_at != NEVER && tick <= heard_at + self.silence_ticks
+    }
+
+    /// For how many ticks after `tick` there is no reason to doubt the leader, even if nothing arrives.
+    pub fn calm_ticks(&self, tick: u64) -> u64 {
+        let heard_at = self.heard_at.load(Ordering::Relaxed);
+        let is_doubted = heard_at == NEVER || self.lost.load(Ordering::Relaxed) != NOBODY;
+        if is_doubted { 0 } else { (heard_at + self.overdue_ticks).saturating_sub(tick) }
     }
 
     /// Notes that the link to `leader` has ended because its process has.

@@ -2,10 +2,10 @@
 //!
 //! It runs from the last ping that a leader with a majority has answered, counted from when the
 //! ping was sent. (That this member hears the leader proves nothing: the leader must hear the
-//! member.) Time is counted in this member's own ticks, and a late tick counts as one, so that a
-//! pause of the whole machine ends no lease. But jobs may have gone to other clients during a
-//! pause: after a very late tick the lease is suspect, and clients get no answers until the leader
-//! has heard the member again and it has caught up.
+//! member.) Time is counted in this member's own ticks. They follow the clock, but stop when the
+//! member's next beat is overdue, so that a pause of the whole machine ends no lease. But jobs may
+//! have gone to other clients during a pause: after a very late beat the lease is suspect, and
+//! clients get no answers until the leader has heard the member again and it has caught up.
 //!
 //! Some pauses of a virtual machine do not show in its boot time, others not in its wall clock, so
 //! the longer of the two counts. A wall clock that is set forward therefore delays answers for a
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use beanpole_planted::{self as planted, Bug};
@@ -26,8 +27,10 @@ pub const TICK: Duration = Duration::from_millis(20);
 /// A member that has not been heard for so long does not keep up, though its lease is still valid.
 const KEEPS_UP_FOR: Duration = Duration::from_millis(500);
 
-/// Ticks further apart than this leave the lease suspect.
+/// Beats further apart than this leave the lease suspect.
 const LATE_NANOS: u64 = 300_000_000;
+
+const TICK_NANOS: u64 = TICK.as_nanos() as u64;
 
 /// The state of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,37 +48,54 @@ pub enum LeaseState {
 pub struct Lease {
     clock: Arc<dyn Clock>,
     length_ticks: u64,
-    tick: AtomicU64,
+    beat: Mutex<Beat>,
     /// The last tick at which the lease is valid.
     until: AtomicU64,
-    /// Boot time and wall clock at the last tick.
-    ticked_at: AtomicU64,
-    ticked_at_wall: AtomicU64,
-    /// The tick that was late. An answer to an earlier ping does not end the suspicion.
+    /// The tick of the beat that was late. An answer to an earlier ping does not end the suspicion.
     suspect_since: AtomicU64,
     is_suspect: AtomicBool,
     is_disk_hung: AtomicBool,
+    is_overtaken: AtomicBool,
     /// Until this tick, the member counts as receiving a snapshot.
     behind_until: AtomicU64,
-    /// The state at the last tick.
+    /// The state at the last beat.
     state: watch::Sender<LeaseState>,
+}
+
+/// The last time that the member did its periodic work. All fields are nanoseconds.
+#[derive(Clone, Copy, Debug)]
+struct Beat {
+    boot: u64,
+    wall: u64,
+    /// The time that had been counted until then.
+    counted: u64,
+    /// The planned time until the next beat.
+    pause: u64,
+}
+
+impl Beat {
+    fn tick_at(&self, boot: u64) -> u64 {
+        (self.counted + boot.saturating_sub(self.boot).min(self.pause)) / TICK_NANOS
+    }
+
+    fn is_late(&self, boot: u64, wall: u64) -> bool {
+        boot.saturating_sub(self.boot).max(wall.saturating_sub(self.wall)) > LATE_NANOS
+    }
 }
 
 impl Lease {
     /// An expired lease; each renewal is for `length`.
     pub fn new(clock: Arc<dyn Clock>, length: Duration) -> Self {
-        let ticked_at = AtomicU64::new(clock.boot_nanos());
-        let ticked_at_wall = AtomicU64::new(clock.wall_nanos());
+        let (boot, wall) = (clock.boot_nanos(), clock.wall_nanos());
         Self {
             clock,
             length_ticks: ticks(length),
-            tick: AtomicU64::new(1),
+            beat: Mutex::new(Beat { boot, wall, counted: TICK_NANOS, pause: 0 }),
             until: AtomicU64::new(0),
-            ticked_at,
-            ticked_at_wall,
             suspect_since: AtomicU64::new(0),
             is_suspect: AtomicBool::new(false),
             is_disk_hung: AtomicBool::new(false),
+            is_overtaken: AtomicBool::new(false),
             behind_until: AtomicU64::new(0),
             state: watch::Sender::new(LeaseState::Expired),
         }
@@ -86,13 +106,11 @@ impl Lease {
         if planted::is(Bug::LeaseIgnored) {
             return LeaseState::Valid;
         }
-        if self.until.load(Ordering::Acquire) < self.tick() {
+        let (beat, boot) = (*self.beat.lock(), self.clock.boot_nanos());
+        if self.until.load(Ordering::Acquire) < beat.tick_at(boot) {
             return LeaseState::Expired;
         }
-        let (boot, wall) = (self.clock.boot_nanos(), self.clock.wall_nanos());
-        let boot_silence = boot.saturating_sub(self.ticked_at.load(Ordering::Acquire));
-        let wall_silence = wall.saturating_sub(self.ticked_at_wall.load(Ordering::Acquire));
-        let is_late = boot_silence.max(wall_silence) > LATE_NANOS;
+        let is_late = beat.is_late(boot, self.clock.wall_nanos());
         match self.is_suspect.load(Ordering::Acquire) || is_late {
             true => LeaseState::Suspect,
             false => LeaseState::Valid,
@@ -103,9 +121,21 @@ impl Lease {
     /// its disk works. Else its clients are better served elsewhere, even if it leads.
     pub fn keeps_up(&self) -> bool {
         let heard = self.until.load(Ordering::Acquire).saturating_sub(self.length_ticks);
+        let tick = self.tick();
         !self.is_disk_hung.load(Ordering::Acquire)
-            && heard + ticks(KEEPS_UP_FOR) >= self.tick()
-            && self.behind_until.load(Ordering::Acquire) < self.tick()
+            && !self.is_overtaken()
+            && heard + ticks(KEEPS_UP_FOR) >= tick
+            && self.behind_until.load(Ordering::Acquire) < tick
+    }
+
+    /// True from when this member has given up its leadership because of a stalled disk, until that works again.
+    pub fn is_overtaken(&self) -> bool {
+        self.is_overtaken.load(Ordering::Acquire)
+    }
+
+    /// Sets [`Self::is_overtaken`].
+    pub fn set_overtaken(&self, is_overtaken: bool) {
+        self.is_overtaken.store(is_overtaken, Ordering::Release);
     }
 
     /// Notes that a snapshot is arriving. The member applies no command until it is installed, so it does not keep
@@ -119,27 +149,39 @@ impl Lease {
         self.is_disk_hung.store(is_disk_hung, Ordering::Release);
     }
 
-    /// The state at the last tick, and its changes.
+    /// The state at the last beat, and its changes.
     pub fn watch(&self) -> watch::Receiver<LeaseState> {
         self.state.subscribe()
     }
 
     /// The current tick.
     pub fn tick(&self) -> u64 {
-        self.tick.load(Ordering::Acquire)
+        self.beat.lock().tick_at(self.clock.boot_nanos())
     }
 
-    /// Begins the next tick.
-    pub fn advance(&self) {
-        let tick = self.tick.fetch_add(1, Ordering::AcqRel) + 1;
+    /// Begins a beat, and returns its tick. The next beat is expected after one tick.
+    pub fn beat(&self) -> u64 {
         let (boot, wall) = (self.clock.boot_nanos(), self.clock.wall_nanos());
-        let boot_passed = boot.saturating_sub(self.ticked_at.swap(boot, Ordering::AcqRel));
-        let wall_passed = wall.saturating_sub(self.ticked_at_wall.swap(wall, Ordering::AcqRel));
-        if boot_passed.max(wall_passed) > LATE_NANOS {
+        let mut beat = self.beat.lock();
+        let is_late = beat.is_late(boot, wall);
+        // The extra tick makes up for the jitter of timers. After a pause, it also tells later pings from earlier ones.
+        let passed_max = beat.pause + TICK_NANOS;
+        let passed =
+            if is_late { passed_max } else { boot.saturating_sub(beat.boot).min(passed_max) };
+        *beat = Beat { boot, wall, counted: beat.counted + passed, pause: TICK_NANOS };
+        let tick = beat.tick_at(boot);
+        drop(beat);
+        if is_late {
             self.suspect_since.store(tick, Ordering::Release);
             self.is_suspect.store(true, Ordering::Release);
         }
         self.notify();
+        tick
+    }
+
+    /// Expects the next beat only after so many ticks.
+    pub fn rest(&self, ticks: u64) {
+        self.beat.lock().pause = ticks * TICK_NANOS;
     }
 
     /// Renews the lease: a leader with a majority has heard what this member sent at tick `sent`.
@@ -208,7 +250,7 @@ mod tests {
         for _ in 0..ticks {
             clock.0.fetch_add(20_000_000, Ordering::Relaxed);
             clock.1.fetch_add(20_000_000, Ordering::Relaxed);
-            lease.advance();
+            lease.beat();
         }
     }
 
@@ -254,6 +296,9 @@ mod tests {
         lease.set_disk_hung(true);
         assert!(!lease.keeps_up());
         lease.set_disk_hung(false);
+        lease.set_overtaken(true);
+        assert!(!lease.keeps_up());
+        lease.set_overtaken(false);
         lease.revoke();
         assert!(!lease.keeps_up());
     }
@@ -267,8 +312,8 @@ mod tests {
             lease.renew(sent);
             let clock = if is_in_boot_time { &clock.0 } else { &clock.1 };
             clock.fetch_add(60_000_000_000, Ordering::Relaxed);
-            assert_eq!(lease.state(), LeaseState::Suspect, "before the first tick after the pause");
-            lease.advance();
+            assert_eq!(lease.state(), LeaseState::Suspect, "before the first beat after the pause");
+            lease.beat();
             assert_eq!(lease.state(), LeaseState::Suspect);
             assert!(!lease.renew(sent), "what was sent before the pause proves nothing");
             assert!(lease.renew(lease.tick()));
@@ -276,6 +321,30 @@ mod tests {
             lease.caught_up(lease.tick());
             assert_eq!(lease.state(), LeaseState::Valid);
         }
+    }
+
+    #[test]
+    fn ticks_follow_the_clock_until_the_next_beat_is_overdue() {
+        let (lease, clock) = lease();
+        let wait = |millis: u64| clock.0.fetch_add(millis * 1_000_000, Ordering::Relaxed);
+        let first = lease.beat();
+        lease.rest(5);
+        wait(61);
+        assert_eq!(lease.tick(), first + 3, "between two beats");
+        wait(40);
+        for _ in 1..100 {
+            lease.beat();
+            lease.rest(5);
+            wait(101);
+        }
+        assert_eq!(lease.beat(), first + 505, "late timers lose no time");
+        lease.rest(5);
+        lease.renew(lease.tick());
+        wait(3_600_000);
+        assert_eq!(lease.tick(), first + 510);
+        assert_eq!(lease.beat(), first + 511, "a pause of the host counts as one beat");
+        assert!(lease.keeps_up());
+        assert!(!lease.renew(first + 510), "that ping may have been sent before the pause");
     }
 
     #[test]

@@ -36,8 +36,9 @@ pub trait SessionHost: Send + Sync {
     fn credentials_logged(&self, _book: &Arc<CredentialBook>) {}
     /// No more outcomes for now: send the replies.
     fn send_replies(&self);
-    /// The lease is valid again after it was suspect: send the replies that were held back.
-    fn speak_again(&self);
+    /// The lease is valid again after it was suspect, or the member is overtaken: send the replies that were held back,
+    /// and let each connection look at the lease.
+    fn lease_changed(&self);
     /// Close all connections without a reply: this member may no longer answer clients, or has
     /// skipped the outcomes of their ops.
     fn close_all(&self);

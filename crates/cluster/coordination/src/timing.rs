@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 /// Another member's lease may seem to last longer than it says, by a quarter of it and at least by
-/// this: a tick there may be 300 ms late before the member suspects its lease, both sides round to
+/// this: a beat there may be 300 ms late before the member suspects its lease, both sides round to
 /// ticks, and closing the clients takes a moment.
 const LEASE_MARGIN_MIN: Duration = Duration::from_millis(500);
+
+/// The longest time between two beats of a member. A gap of three times as much counts as a pause of its host.
+const BEAT_MAX: Duration = Duration::from_millis(100);
 
 /// The times that can be set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Time between two heartbeats of the leader.
+    /// Time between two heartbeats of the leader, unless [`Self::beat`] is longer and all members answer.
     pub heartbeat: Duration,
     /// The least time between two elections that a member asks for.
     pub election_min: Duration,
@@ -29,8 +32,19 @@ pub struct Timing {
 }
 
 impl Timing {
+    /// The time between two wakeups of a member while all is well. One heartbeat may be late by most of that
+    /// before any timeout is reached.
+    pub fn beat(&self) -> Duration {
+        BEAT_MAX.min(self.heartbeat * 5 / 3).min(self.election_max / 4).min(self.silent_after / 3)
+    }
+
+    /// The time after a heartbeat at which the next one is overdue, while all is well.
+    pub fn beat_overdue(&self) -> Duration {
+        self.beat() * 7 / 5
+    }
+
     /// How long a silent member may still serve clients, by another member's ticks. Each counts its
-    /// own, and a late tick counts as one.
+    /// own, and loses some while it is overloaded.
     pub fn lease_seen_from_outside(&self) -> Duration {
         self.lease + (self.lease / 4).max(LEASE_MARGIN_MIN)
     }

@@ -44,7 +44,6 @@ use beanpole_protocol::admin::{Problem, Setup};
 use beanpole_queue::{Counters, Incarnation, MemberId};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
-use beanpole_system::periodic;
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::Encryption;
@@ -54,9 +53,6 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A process that crashes before this time may be in a crash loop.
 const SHORT_LIFE: Duration = Duration::from_secs(60);
-
-/// Time between two checks whether openraft still runs.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The member could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -267,9 +263,8 @@ impl Opened {
         let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
         let links = link_pool(&identity, &timing, Arc::clone(&reachability));
         let network = Network::new(&links, &clock, &log, &replica.awaited());
-        let rollbacks = network.rollbacks();
         let machine = StateMachine::new(Arc::clone(&replica));
-        let raft = Raft::new(member, Arc::new(config(&timing)?), network, log.clone(), machine);
+        let raft = Raft::new(member, config(&timing)?, network.clone(), log.clone(), machine);
         let raft = raft.await.map_err(failed)?;
         begin(&raft, member, address.as_deref()).await.inspect_err(|_| store.undo_start())?;
         let cluster = Arc::new(Cluster {
@@ -287,6 +282,9 @@ impl Opened {
             rolled_back: Notify::new(),
             disk_health: Mutex::default(),
             want_catch_up: Notify::new(),
+            want_beat: Notify::new(),
+            pinging: Mutex::default(),
+            ping_carried: Notify::new(),
             heartbeat_tick: Default::default(),
             failure: Mutex::new(None),
             failed: Notify::new(),
@@ -306,7 +304,7 @@ impl Opened {
             lease,
             crowding: self.crowding,
             reachability,
-            rollbacks,
+            rollbacks: network.rollbacks(),
             links,
             timing,
             info,
@@ -314,6 +312,7 @@ impl Opened {
             receiver: tokio::sync::Mutex::new(store.receiver()),
             store: Arc::new(store),
         });
+        network.serve(&cluster);
         Ok(Node::run(cluster, port, self.reads, self.upkeep))
     }
 }
@@ -508,7 +507,8 @@ async fn log_failed(
     tasks: impl Future<Output = (Result<(), JoinError>, usize, Vec<&mut JoinHandle<()>>)>,
     raft: &Raft<TypeConfig, StateMachine>,
 ) -> String {
-    tokio::select! {
+    // Several tasks end when openraft does.
+    let reason = tokio::select! {
         ended = proposer => match ended {
             Ok(Ok(())) => "the Raft proposer task has stopped".to_owned(),
             Ok(Err(stopped)) => stopped.to_string(),
@@ -518,31 +518,23 @@ async fn log_failed(
             Ok(()) => "a Raft task has stopped".to_owned(),
             Err(panicked) => panicked.to_string(),
         },
-        reason = stopped(raft) => reason,
-    }
-}
-
-/// Completes when openraft has stopped by itself.
-async fn stopped(raft: &Raft<TypeConfig, StateMachine>) -> String {
-    loop {
-        if let Err(fatal) = &raft.metrics().borrow_watched().running_state {
-            return fatal.to_string();
-        }
-        periodic::next(CHECK_INTERVAL).await;
-    }
+    };
+    let metrics = raft.metrics();
+    metrics.borrow_watched().running_state.as_ref().err().map_or(reason, ToString::to_string)
 }
 
 fn failed(error: impl std::fmt::Display) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-fn config(timing: &Timing) -> Result<Config, StartError> {
+fn config(timing: &Timing) -> Result<Arc<Config>, StartError> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let lease = millis(timing.election_max);
     let config = Config {
         cluster_name: "beanpole".to_owned(),
-        // Also the timeout of a heartbeat; `cluster/liveness/ticker` sends more of them.
+        // Only the timeout of a heartbeat, because `cluster/liveness/ticker` sends them.
         heartbeat_interval: millis(timing.heartbeat_limit()),
+        enable_heartbeat: false,
         // Also the timeout of a vote request; `beanpole_coordination::elections` decides when to send one.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
@@ -564,7 +556,7 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
         backoff: Some("50ms".to_owned()),
         ..Config::default()
     };
-    config.validate().map_err(failed)
+    config.validate().map(Arc::new).map_err(failed)
 }
 
 /// Initializes a new cluster if this is its first member, and asks for an election at once if it is

@@ -14,13 +14,9 @@ use crate::state::SharedState;
 use beanpole_cold::{Resident, RunSet};
 use beanpole_system::chain::Chain;
 use beanpole_system::memory::Memory;
-use beanpole_system::periodic;
 use beanpole_system::simulated::reached;
 use beanpole_wal::Now;
 use beanpole_wal::background::{Background, BackgroundHandle, Pace};
-
-/// The longest time between two rounds of upkeep.
-const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pause after a failed compaction. It doubles with each further failure, up to the maximum.
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -93,7 +89,7 @@ impl Compaction {
             tokio::select! {
                 biased;
                 () = self.changed.notified() => {}
-                () = periodic::next(INTERVAL) => {}
+                () = state.rounds.next() => {}
             }
             let has_failed = {
                 // Compacted files replace others only while no op is being applied.
@@ -107,7 +103,7 @@ impl Compaction {
             self.memory.tell_freed();
             if has_failed {
                 // The next failure would begin another round at once.
-                tokio::time::sleep(INTERVAL).await;
+                state.rounds.next().await;
             }
         }
     }

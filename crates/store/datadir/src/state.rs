@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use beanpole_queue::{Applying, Queue};
 use beanpole_system::memory::Memory;
+use beanpole_system::periodic::Rounds;
 use beanpole_wal::wal::EntryId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -50,6 +51,8 @@ pub(crate) struct Unfinished {
 
 /// The state, shared by the task that applies entries and the upkeep.
 pub struct SharedState {
+    /// Paces the upkeep.
+    pub rounds: Rounds,
     /// Why the last checkpoint has failed, until the next attempt.
     pub(crate) checkpoint_failure: Mutex<Option<String>>,
     pub(crate) checkpoint_obstacle: Mutex<Option<String>>,
@@ -140,6 +143,7 @@ impl SharedState {
         memory.hot.set(state.queue.hot_bytes() + state.queue.table_bytes());
         memory.set_tables(state.queue.table_bytes());
         Self {
+            rounds: Rounds::default(),
             checkpoint_failure: Mutex::default(),
             checkpoint_obstacle: Mutex::default(),
             run_failure: Mutex::default(),

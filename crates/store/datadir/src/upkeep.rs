@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::since_boot;
-use beanpole_system::memory::Memory;
 use beanpole_system::offload;
-use beanpole_system::periodic;
 
 use crate::byte_count;
 use crate::checkpoint::writing::Checkpointer;
@@ -24,8 +22,6 @@ use crate::scrub::Scrubber;
 use crate::space::gauges::OwnedSpace;
 use crate::space::keeper::Keeper;
 use crate::state::SharedState;
-
-const INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait after a failed checkpoint.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -77,16 +73,17 @@ impl Upkeep {
                     keep_log_short(&state, &space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
                     keeper.run(&state, move || owner.confirm_ownership()),
-                    follow_available_memory(state.memory()),
+                    follow_available_memory(&state),
                 );
             }
         }
     }
 }
 
-async fn follow_available_memory(memory: &Arc<Memory>) {
+async fn follow_available_memory(state: &SharedState) {
+    let memory = state.memory();
     loop {
-        periodic::next(INTERVAL).await;
+        state.rounds.next().await;
         let now = since_boot();
         if memory.needs_reading(now) {
             // The kernel can take long to add up the statistics of a large control group.
@@ -120,7 +117,7 @@ async fn keep_log_short<H: Host>(
     let mut quiet_until = Duration::ZERO;
     let mut has_failed = false;
     loop {
-        periodic::next(INTERVAL).await;
+        state.rounds.next().await;
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
         checkpointer.pacing.count(state.lock().applied_ops, since_boot());
@@ -133,7 +130,7 @@ async fn keep_log_short<H: Host>(
         }
         space.set_due(due);
         if due.entry {
-            write_blank(space, host).await;
+            write_blank(state, space, host).await;
         }
         // A checkpoint would list the damaged file, and the log that can rebuild it would be purged.
         let is_log_needed =
@@ -169,10 +166,10 @@ async fn keep_log_short<H: Host>(
 }
 
 /// Waits for an empty entry, but not while the log is blocked, because only the upkeep can free space for it.
-async fn write_blank<H: Host>(space: &OwnedSpace, host: &H) {
+async fn write_blank<H: Host>(state: &SharedState, space: &OwnedSpace, host: &H) {
     let blocked = async {
         while !space.wal.state().stalled {
-            tokio::time::sleep(INTERVAL).await;
+            state.rounds.next().await;
         }
     };
     tokio::select! {

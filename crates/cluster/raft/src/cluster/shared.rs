@@ -47,6 +47,22 @@ use beanpole_system::throttle::Throttle;
 pub(crate) const REMOVED: &str = "this member was removed from its cluster. To reuse the host, empty its data \
                                   directory, and add it like a new one";
 
+/// What a follower keeps between its pings to one leader.
+#[derive(Default)]
+pub(crate) struct Pinging {
+    pub(super) leader: u64,
+    /// The applied index at the last ping.
+    pub(super) applied: u64,
+    /// The tick of the last ping that declined the lease.
+    pub(super) declined_at: u64,
+    /// The last ping declined the lease.
+    pub(super) is_declining: bool,
+    /// The tick of the ping that the answer to the last heartbeat has carried.
+    pub(super) carried: Option<u64>,
+    /// A ping on the member's own link was still unanswered when the next one was due.
+    pub(super) is_link_late: bool,
+}
+
 /// One member's view of its cluster, shared by all of its tasks.
 pub(crate) struct Cluster {
     pub(crate) identity: Arc<LocalIdentity>,
@@ -90,7 +106,13 @@ pub(crate) struct Cluster {
     pub(crate) others_window: AtomicU64,
     /// Notified when this member detects that its own data directory was rolled back.
     pub(crate) rolled_back: Notify,
-    /// The health of the disk as of the last tick.
+    /// Notified when the next beat must not wait for its time.
+    pub(crate) want_beat: Notify,
+    /// `Some` while this member has a working link for its pings.
+    pub(crate) pinging: Mutex<Option<Pinging>>,
+    /// Notified when a heartbeat has made the next ping unnecessary.
+    pub(crate) ping_carried: Notify,
+    /// The health of the disk as of the last beat.
     pub(crate) disk_health: Mutex<DiskHealth>,
     /// Notified when the lease is suspect, so that this member must catch up before it replies
     /// again.

@@ -162,7 +162,7 @@ impl SessionHost for Counter {
         self.bytes.lock().0 = 0;
     }
 
-    fn speak_again(&self) {}
+    fn lease_changed(&self) {}
 
     fn close_all(&self) {}
 }

@@ -149,7 +149,7 @@ impl SessionHost for RecordingHost {
         self.arrived.notify_one();
     }
 
-    fn speak_again(&self) {}
+    fn lease_changed(&self) {}
 
     fn close_all(&self) {}
 }

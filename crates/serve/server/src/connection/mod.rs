@@ -77,6 +77,8 @@ enum End {
     Cut,
     /// A trunk's client has sent nothing for too long.
     Silent,
+    /// This member's disk is stalled, so a trunk's sessions are better served by another.
+    Overtaken,
     /// The socket has failed, and the error has been logged.
     Broken,
 }

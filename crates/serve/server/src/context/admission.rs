@@ -19,6 +19,7 @@ use super::refusals::{Refusals, Spell};
 use super::wake::Wake;
 use beanpole_raft::StorageGauges;
 use beanpole_system::memory::Memory;
+use beanpole_system::periodic;
 
 /// If a put has waited this long, while no other was admitted and no job is being evicted, all puts are refused.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -305,8 +306,7 @@ impl Admission {
 
     /// Wakes waiting connections when memory is freed, and logs when puts are accepted again. Never completes.
     pub(crate) async fn run(&self, facts: &MemberFacts) {
-        let mut check = tokio::time::interval(CHECK_INTERVAL);
-        check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut check = std::pin::pin!(periodic::next(CHECK_INTERVAL));
         let mut evicted = 0;
         loop {
             tokio::select! {
@@ -316,7 +316,10 @@ impl Admission {
                         self.wake(WOKEN_MAX);
                     }
                 }
-                _ = check.tick() => self.tell_of_ends(facts),
+                () = &mut check => {
+                    check.set(periodic::next(CHECK_INTERVAL));
+                    self.tell_of_ends(facts);
+                }
             }
         }
     }

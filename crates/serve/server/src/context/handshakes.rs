@@ -154,8 +154,7 @@ mod tests {
     fn slowest() -> Handshakes {
         let lease = Lease::new(Arc::new(SystemClock::new(None)), Duration::from_secs(2));
         let crowding = Arc::<Crowding>::default();
-        (0..100).for_each(|_| lease.advance());
-        crowding.tick(lease.tick(), Duration::ZERO, true);
+        crowding.tick(100, Duration::ZERO, true);
         Handshakes::new(crowding, Arc::new(lease))
     }
 

@@ -38,7 +38,6 @@ use beanpole_raft::{
     SessionHost, Signature,
 };
 use beanpole_system::memory::{Memory, return_unused};
-use beanpole_system::periodic;
 
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
 /// memory, and refuses puts until enough is free.
@@ -49,9 +48,6 @@ const CRASH_LOOP_NOTICE: Duration = Duration::from_secs(60);
 
 /// How often it then checks the free memory.
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How often the view and the offer are compared with the cluster. That is once for all trunks.
-const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An upper bound for the disk space that a put takes besides two copies of its body, bytes.
 const PUT_OVERHEAD_BYTES_MAX: u64 = 8 << 10;
@@ -221,7 +217,7 @@ impl ServerContext {
                 });
             }
             self.views.update(member.view(), offer);
-            periodic::next(VIEW_INTERVAL).await;
+            member.next_round().await;
         }
     }
 
@@ -253,6 +249,11 @@ impl ServerContext {
     /// Whether this member has a valid lease, so that clients may be answered.
     pub(crate) fn may_answer(&self) -> bool {
         self.lease.state() == LeaseState::Valid
+    }
+
+    /// Whether this member has given up its leadership, because its disk is stalled.
+    pub(crate) fn is_overtaken(&self) -> bool {
+        self.lease.is_overtaken()
     }
 
     /// Whether ops are applied without delay, and not blocked on a quorum or on the disk.
@@ -474,7 +475,7 @@ impl SessionHost for ServerContext {
         }
     }
 
-    fn speak_again(&self) {
+    fn lease_changed(&self) {
         self.send_replies();
         self.clients.wake();
     }

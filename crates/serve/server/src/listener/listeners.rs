@@ -139,7 +139,7 @@ impl Listeners {
                     tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
                     self.open_again().await?;
                 }
-                self.server.speak_again();
+                self.server.lease_changed();
             }
             LeaseState::Suspect => {}
         }

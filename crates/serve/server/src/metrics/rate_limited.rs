@@ -9,6 +9,7 @@ use crate::operator::SLICE_PAUSE;
 use crate::operator::jobs::backlog::is_backlog;
 use beanpole_queue::HoldRule;
 use beanpole_raft::Administration;
+use beanpole_system::periodic;
 
 /// The time between two checks. One may read all tubes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,7 +21,7 @@ const SLICE: usize = 256;
 pub(super) async fn keep_checked(member: &Administration, result: &AtomicBool) {
     loop {
         result.store(is_rate_limited(member).await, Ordering::Relaxed);
-        sleep(CHECK_INTERVAL).await;
+        periodic::next(CHECK_INTERVAL).await;
     }
 }
 

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use crate::operator::Operator;
 use crate::operator::jobs::backlog;
 use beanpole_protocol::CommandName;
 use beanpole_protocol::admin::{Mark, Point, Reply, ShareRequest, Span, TRASH_PREFIX};
+use beanpole_system::periodic;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -69,7 +68,7 @@ pub(crate) async fn keep_sampled(operator: Arc<Operator>) {
                 history.lock().mark(Mark { at_ms: now_ms, member: new, term: Some(status.term) });
             }
         }
-        sleep(SAMPLE_INTERVAL).await;
+        periodic::next(SAMPLE_INTERVAL).await;
     }
 }
 

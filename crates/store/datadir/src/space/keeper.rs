@@ -10,12 +10,10 @@ use crate::state::SharedState;
 use beanpole_cold::DiskRoom;
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::since_boot;
-use beanpole_system::{offload, periodic};
+use beanpole_system::offload;
 use beanpole_wal::checkpoint::{Checkpoints, OwnedFiles};
 use beanpole_wal::error::StorageError;
 use beanpole_wal::wal::{EntryId, LogFiles, LogNeeds, OwnedLog};
-
-const INTERVAL: Duration = Duration::from_millis(100);
 
 /// While so much is available, the disk is examined only every [`READING_AGE_MAX`], because that wakes another thread.
 const PLENTY_BYTES: u64 = 4 << 30;
@@ -118,7 +116,7 @@ impl Keeper {
             let is_asked = tokio::select! {
                 biased;
                 () = self.space.wanted.notified() => true,
-                () = periodic::next(INTERVAL) => false,
+                () = state.rounds.next() => false,
             };
             let (request, last) = (self.request(state), self.space.measured());
             if is_asked

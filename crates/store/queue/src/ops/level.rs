@@ -50,6 +50,9 @@ impl Level {
     /// A pause of a pattern also covers the tubes that are created during it.
     pub const PATTERN_PAUSES: Self = Self(7);
 
+    /// The answer to a heartbeat carries the follower's ping.
+    pub const CARRIED_PINGS: Self = Self(7);
+
     /// A transfer raises the next job id above those of its source.
     pub const RAISED_IDS: Self = Self(7);
 

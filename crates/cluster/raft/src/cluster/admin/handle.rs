@@ -114,6 +114,11 @@ impl Administration {
         leading(&self.cluster.raft).map(|leader| leader.term)
     }
 
+    /// Completes about ten times a second, and at once when [`Self::leading_term`] has changed.
+    pub async fn next_round(&self) {
+        self.cluster.store.state.rounds.next().await;
+    }
+
     /// What trunks are told about the members, from local state only.
     pub fn view(&self) -> ClusterView {
         let cluster = &self.cluster;

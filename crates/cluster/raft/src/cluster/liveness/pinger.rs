@@ -3,27 +3,32 @@
 //! A response renews this member's lease and carries the logical time. A closed link triggers an
 //! election. A refused connection also lets this member vote immediately, without waiting for the
 //! election timeout.
+//!
+//! While all is well, the answers to heartbeats carry most pings, and the next heartbeat has the response. Only a ping on
+//! this member's own link proves that it can forward ops, so it sends one each second, and more while ops wait.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, kind};
+use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, Renewal, kind};
 use crate::cluster::rpc::queries::ask;
-use crate::cluster::shared::REMOVED;
+use crate::cluster::shared::{Pinging, REMOVED};
 use crate::roles::Roles;
 use crate::types::Vote;
 use beanpole_coordination::disk_health::DiskHealth;
-use beanpole_coordination::lease::TICK;
+use beanpole_coordination::lease::{LeaseState, TICK};
 use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_system::periodic;
 
-/// The longest time between two pings. It is a multiple of the tick, so a ping needs no wakeup of its own.
+/// The longest time between two pings, unless heartbeats carry them.
 const INTERVAL_MAX: Duration = Duration::from_millis(60);
+
+/// While they do, the first heartbeat after this time is followed by a ping on this member's own link.
+const LINK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay before reconnecting to the leader.
 const RETRY: Duration = Duration::from_millis(20);
@@ -35,6 +40,7 @@ const REMOVED_INTERVAL: Duration = Duration::from_secs(2);
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut roles = Roles::of(&cluster.raft);
     loop {
+        cluster.want_beat.notify_one();
         // Read before pinging: evidence that the leader is dead must not be applied to a later
         // term, which it may win after a restart.
         let vote = cluster.with_metrics(|metrics| metrics.vote);
@@ -48,6 +54,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             ended = ping_leader(&cluster, (leader, &address), vote.leader_id.term) => ended,
             () = cluster.leader_changed(leader) => Ok(()),
         };
+        *cluster.pinging.lock() = None;
         cluster.replica.memory().set_pressed(false);
         if let Err(error) = &ended {
             tracing::debug!(leader, %error, "lost touch with the leader");
@@ -60,6 +67,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
                 cluster.give_up(vote).await;
             }
         }
+        cluster.want_beat.notify_one();
         tokio::time::sleep(RETRY).await;
     }
 }
@@ -71,7 +79,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
 /// leader, so that an operator who requested the removal through this member gets the reply first.
 pub(in crate::cluster) async fn notice_removal(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(REMOVED_INTERVAL).await;
+        periodic::next(REMOVED_INTERVAL).await;
         if !cluster.leadership.has_leader() && is_removed(&cluster).await {
             cluster.fail(REMOVED);
         }
@@ -144,45 +152,97 @@ async fn ping_leader(
     if greeting.kind == kind::REFUSED {
         cluster.fail(&String::from_utf8_lossy(&greeting.body));
     }
-    let mut silence = pin!(sleep(silence_max));
-    let mut pings = periodic::interval(cluster.timing.heartbeat.clamp(TICK, INTERVAL_MAX));
-    let mut pinging = Pinging { term, ..Pinging::default() };
+    *cluster.pinging.lock() = Some(Pinging { leader, ..Pinging::default() });
+    let interval = cluster.timing.heartbeat.clamp(TICK, INTERVAL_MAX);
+    let (mut pinged_at, mut due) = (Instant::now(), Instant::now());
+    // `Some` while a ping has no response.
+    let mut silent_at: Option<Instant> = None;
+    let mut is_leaving = false;
     loop {
         tokio::select! {
-            _ = pings.tick() => {
-                pinging.ping(cluster, &mut writer);
-                writer.flush().await?;
-            }
+            biased;
             frame = reader.next() => {
-                silence.set(sleep(silence_max));
+                silent_at = None;
                 let frame = frame?.ok_or(LinkError::Closed)?;
                 let pong = messages::read(&frame.body).map_err(|_| ContactError::Malformed)?;
-                if pinging.pong(cluster, &pong) {
+                take_pong(cluster, &pong, term);
+                // A removal can fail and be requested again, so the flag must be able to reset.
+                if !std::mem::replace(&mut is_leaving, pong.removed) && pong.removed {
                     leave(cluster, &mut reader, &mut writer).await?;
                 }
+                continue;
             }
-            () = &mut silence => return Err(LinkError::TimedOut.into()),
+            () = cluster.ping_carried.notified() => {
+                if silent_at.is_some() {
+                    continue;
+                }
+                due = Instant::now() + cluster.timing.beat_overdue().max(interval);
+                if pinged_at.elapsed() < LINK_CHECK_INTERVAL {
+                    continue;
+                }
+            }
+            () = sleep_until(due) => {}
         }
+        pinged_at = Instant::now();
+        let is_link_late = silent_at.is_some();
+        if pinged_at >= *silent_at.get_or_insert(pinged_at + silence_max) {
+            return Err(LinkError::TimedOut.into());
+        }
+        let ping = cluster.pinging.lock().as_mut().map(|pinging| {
+            pinging.is_link_late = is_link_late;
+            pinging.ping(cluster)
+        });
+        writer.feed(kind::PING, 0, &messages::bytes(&ping.expect("it is set while this runs")));
+        writer.flush().await?;
+        due = due.max(pinged_at + interval);
     }
 }
 
-/// The state that is kept between pings.
-#[derive(Default)]
-struct Pinging {
-    /// The leader's term when the link was opened.
-    term: u64,
-    /// The applied index at the last ping.
-    applied: u64,
-    /// The tick of the last ping that declined the lease.
-    declined_at: u64,
-    /// The last ping declined the lease.
-    is_declining: bool,
-    /// The last pong said that this member is being removed.
-    is_leaving: bool,
+fn take_pong(cluster: &Cluster, pong: &Pong, term: u64) {
+    cluster.replica.memory().set_pressed(pong.leads && pong.slows);
+    if pong.leads {
+        cluster.clock.follow_in(term, pong.now);
+        cluster.pinging.lock().iter().for_each(|pinging| pinging.renew(cluster, pong.sent));
+    }
+    if pong.differs {
+        cluster.fail(
+            "this member's state differs from that of two others, which agree: keep its data \
+             directory, report this, and replace the member",
+        );
+    }
+}
+
+impl Cluster {
+    /// Takes the `renewal` of a heartbeat from `leader`, and returns the ping for the answer.
+    pub(in crate::cluster) fn carried_ping(
+        &self,
+        leader: u64,
+        renewal: Option<Renewal>,
+    ) -> Option<Ping> {
+        let mut pinging = self.pinging.lock();
+        let pinging = pinging.as_mut().filter(|it| it.leader == leader && !it.is_link_late)?;
+        // A renewal for an earlier process would name a tick that this one has not reached.
+        if let Some(renewal) = renewal.filter(|it| Some(it.sent) == pinging.carried) {
+            let memory = self.replica.memory();
+            memory.set_pressed(renewal.slows);
+            pinging.renew(self, renewal.sent);
+            self.want_beat.notify_one();
+            let needs_quick_answers = self.lease.state() != LeaseState::Valid
+                || renewal.slows
+                || memory.is_over_budget()
+                || self.outbox.awaits_commit();
+            if !needs_quick_answers {
+                self.ping_carried.notify_one();
+            }
+        }
+        let ping = pinging.ping(self);
+        pinging.carried = Some(ping.sent);
+        Some(ping)
+    }
 }
 
 impl Pinging {
-    fn ping(&mut self, cluster: &Cluster, writer: &mut LinkWriter) {
+    fn ping(&mut self, cluster: &Cluster) -> Ping {
         let (applied, chain) = cluster.replica.digest_to_tell(self.applied);
         self.applied = cluster.replica.applied_index();
         let incarnation = cluster.incarnation.signature().incarnation;
@@ -202,29 +262,15 @@ impl Pinging {
             self.declined_at = sent;
         }
         self.is_declining = declines_lease;
-        let ping = Ping { sent, incarnation, applied, chain, declines_lease, is_overfull };
-        writer.feed(kind::PING, 0, &messages::bytes(&ping));
+        Ping { sent, incarnation, applied, chain, declines_lease, is_overfull }
     }
 
-    /// Handles a pong. Returns true if it is the first to announce this member's removal.
-    fn pong(&mut self, cluster: &Cluster, pong: &Pong) -> bool {
-        cluster.replica.memory().set_pressed(pong.leads && pong.slows);
-        if pong.leads {
-            cluster.clock.follow_in(self.term, pong.now);
-            cluster.elections.heard(cluster.lease.tick());
-            if pong.sent > self.declined_at && cluster.lease.renew(pong.sent) {
-                cluster.want_catch_up.notify_one();
-            }
+    /// Notes that a leader with a quorum has received the ping of the tick `sent`.
+    fn renew(&self, cluster: &Cluster, sent: u64) {
+        cluster.elections.heard(cluster.lease.tick());
+        if sent > self.declined_at && cluster.lease.renew(sent) {
+            cluster.want_catch_up.notify_one();
         }
-        if pong.differs {
-            cluster.fail(
-                "this member's state differs from that of two others, which agree: keep its data \
-                 directory, report this, and replace the member",
-            );
-        }
-        // A removal can fail and be requested again, so the flag must be able to reset.
-        let was_leaving = std::mem::replace(&mut self.is_leaving, pong.removed);
-        pong.removed && !was_leaving
     }
 }
 
@@ -236,7 +282,10 @@ async fn leave(
     writer: &mut LinkWriter,
 ) -> Result<(), ContactError> {
     tracing::warn!(target: "beanpole", "this member is being removed: closing client connections");
+    // A heartbeat must not renew the lease.
+    cluster.pinging.lock().iter_mut().for_each(|pinging| pinging.carried = None);
     cluster.lease.revoke();
+    cluster.want_beat.notify_one();
     cluster.host.close_all();
     cluster.host.connections_served().await;
     writer.feed(kind::GOODBYE, 0, &[]);

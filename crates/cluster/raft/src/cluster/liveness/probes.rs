@@ -24,12 +24,15 @@ use beanpole_system::chain::Chain;
 use beanpole_system::clock::since_boot;
 use beanpole_system::{periodic, task};
 
-/// The time between two probes of a member.
+/// The time between two probes of a member, if the last one has failed or the log has grown.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// After this many probes, a new link is opened as a test, because an established link survives
+/// Otherwise it is this many intervals. That must be less than the 2 s for which a probe shows that its sender writes.
+const INTERVALS_WHEN_IDLE: u32 = 3;
+
+/// After this many intervals, a new link is opened as a test, because an established link survives
 /// most of these problems.
-const PROBES_PER_NEW_LINK: u32 = 20;
+const INTERVALS_PER_NEW_LINK: u32 = 21;
 
 /// Keeps one probing task for each other member as the membership changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
@@ -58,9 +61,14 @@ async fn stay_in_contact(cluster: Arc<Cluster>, (member, address): (u64, String)
 }
 
 async fn keep_probing(cluster: &Cluster, (member, address): (u64, &str)) {
+    // The index that the last probe has reported, if it was answered.
+    let mut told = None;
     loop {
-        for _ in 0..PROBES_PER_NEW_LINK {
-            cluster.probe(member, address).await;
+        for interval in 0..INTERVALS_PER_NEW_LINK {
+            let durable = Some(cluster.durable_index());
+            if told != durable || interval.is_multiple_of(INTERVALS_WHEN_IDLE) {
+                told = cluster.probe(member, address).await.and(durable);
+            }
             periodic::next(INTERVAL).await;
         }
         // The pool counts and logs a failure.
@@ -120,20 +128,26 @@ impl Cluster {
         self.probe_for(peer.member)
     }
 
-    async fn probe(&self, member: u64, address: &str) {
+    /// Returns `None` if there is no answer.
+    async fn probe(&self, member: u64, address: &str) -> Option<()> {
         let body = self.probe_for(member);
         let asked = self.links.ask((member, address), Purpose::Heartbeat, kind::PROBE, body);
-        let Some(answer) = asked.await else { return };
+        let answer = asked.await?;
         match (answer.kind, messages::read(&answer.body)) {
             (kind::PROBE, Ok(probe)) => self.compare_logs(member, &probe),
             (kind::EXPELLED, _) => self.fail(&String::from_utf8_lossy(&answer.body)),
             // It has answered, so its vote requests need not wait any longer.
             _ => _ = self.rollbacks.reached(member, 0),
         }
+        Some(())
+    }
+
+    fn durable_index(&self) -> u64 {
+        self.log.synced_index().min(self.replica.applied_index())
     }
 
     fn probe_for(&self, member: u64) -> Vec<u8> {
-        let durable = self.log.synced_index().min(self.replica.applied_index());
+        let durable = self.durable_index();
         self.rollbacks.reached(self.member(), durable);
         let reached =
             |(other, address): &(u64, String)| Some((*other, self.links.working_socket(address)?));

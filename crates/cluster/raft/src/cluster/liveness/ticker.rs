@@ -1,15 +1,21 @@
 //! The periodic work of a member.
 //!
-//! At every tick, it updates its disk health and its lease. The leader also sends heartbeats and
+//! At every beat, it updates its disk health and its lease. The leader also sends heartbeats and
 //! proposes changes in the members' liveness. A follower starts an election if the leader is
 //! unresponsive.
+//!
+//! Waking up is most of what an idle member costs. So while all is well, the leader's beats are its heartbeats, and a
+//! follower's are their arrivals. With any cause for concern, there is a beat at every tick.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
+
 use crate::cluster::Cluster;
 use crate::cluster::shared::REMOVED;
+use crate::types::leading;
 use beanpole_coordination::disk_health::{DiskHealth, DiskWatch};
 use beanpole_coordination::failure_detector::{Liveness, Verdict};
 use beanpole_coordination::leadership::Leader;
@@ -17,27 +23,32 @@ use beanpole_coordination::lease::{LeaseState, TICK, ticks};
 use beanpole_link::Purpose;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
-use beanpole_system::{periodic, task};
+use beanpole_system::periodic::{self, Rounds};
+use beanpole_system::task;
 
 /// The minimum interval between leadership transfers that a slow disk triggers.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 
-/// The interval, in ticks, for comparing digests and resuming interrupted membership changes.
-const CHECK_TICKS: u64 = 50;
+/// The interval for comparing digests and resuming interrupted membership changes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut interval = periodic::interval(TICK);
-    let disk = DiskWatch::new(&cluster.timing);
-    let mut ticker = Ticker {
-        cluster,
-        was_leader: false,
-        disk,
-        handed_over_at: 0,
-        has_logged_difference: false,
-    };
+    let mut ticker = Ticker { disk: DiskWatch::new(&cluster.timing), ..Ticker::default() };
+    let mut due = Instant::now();
     loop {
-        let due = interval.tick().await;
-        ticker.tick(due.elapsed()).await;
+        let calm_ticks = ticker.beat(&cluster, due.elapsed()).await;
+        let pause = match calm_ticks {
+            // Each process has its own phase, so that two followers do not campaign at the same moment.
+            0 => periodic::next(TICK),
+            _ => sleep(TICK * u32::try_from(calm_ticks).unwrap_or(1)),
+        };
+        cluster.lease.rest(calm_ticks.max(1));
+        due = pause.deadline();
+        tokio::select! {
+            biased;
+            () = cluster.want_beat.notified() => {}
+            () = pause => {}
+        }
     }
 }
 
@@ -51,60 +62,90 @@ pub(in crate::cluster) async fn catch_up(cluster: Arc<Cluster>) {
         let index = crate::reads::confirmed(&read_index).await;
         cluster.replica.applied_to(index).await;
         cluster.lease.caught_up(asked);
-        cluster.host.speak_again();
+        cluster.host.lease_changed();
     }
 }
 
+/// What earlier beats have found. All times are ticks.
+#[derive(Default)]
 struct Ticker {
-    cluster: Arc<Cluster>,
-    was_leader: bool,
+    tick: u64,
+    led_term: Option<u64>,
+    was_calm: bool,
     disk: DiskWatch,
-    /// The tick of the last leadership transfer that a slow disk triggered.
+    round_at: u64,
+    checked_at: u64,
+    /// The last leadership transfer that a slow disk triggered.
     handed_over_at: u64,
     has_logged_difference: bool,
 }
 
 impl Ticker {
-    async fn tick(&mut self, delay: Duration) {
-        let cluster = Arc::clone(&self.cluster);
-        cluster.lease.advance();
-        cluster.outbox.tick(cluster.replica.with_state(|state| state.queue.next_key()));
-        let tick = cluster.lease.tick();
-        cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
-        let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
-        self.disk.allow_for(cluster.log.unsynced_large_bytes());
-        let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
-        *cluster.disk_health.lock() = health;
-        cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
+    /// Does the work of a beat that has come `delay` after its time. Returns for how many ticks none is needed.
+    async fn beat(&mut self, cluster: &Arc<Cluster>, delay: Duration) -> u64 {
+        let tick = cluster.lease.beat();
+        let passed = tick - std::mem::replace(&mut self.tick, tick);
+        cluster.outbox.beat(passed, cluster.replica.with_state(|state| state.queue.next_key()));
+        if passed > 0 {
+            cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
+            cluster.applied_indexes.push(tick, cluster.replica.applied_index());
+            if delay > TICK {
+                cluster.elections.excuse(passed - 1, tick);
+            }
+        }
+        let health = self.judge_disk(cluster);
         // Verifying and loading a snapshot is one long request, during which no chunk reports
         // progress.
         if cluster.receiver.try_lock().is_err() {
             cluster.lease.note_snapshot();
         }
         cluster.reachability.tick(tick);
-        cluster.applied_indexes.push(cluster.replica.applied_index());
-        let leads = cluster.leads();
-        if leads && !self.was_leader {
+        let led_term = leading(&cluster.raft).map(|leader| leader.term);
+        let is_new_role = std::mem::replace(&mut self.led_term, led_term) != led_term;
+        if is_new_role && led_term.is_some() {
             cluster.failure_detector.begin_term(tick);
             cluster.reachability.reset();
         }
-        self.was_leader = leads;
+        if is_new_role || tick >= self.round_at + ticks(Rounds::PAUSE_MIN) {
+            self.round_at = tick;
+            cluster.store.state.rounds.begin();
+        }
         if cluster.meets_others() {
             cluster.leadership.observe(tick, cluster.heard_leader(tick));
         }
-        if tick.is_multiple_of(CHECK_TICKS) {
+        if tick >= self.checked_at + ticks(CHECK_INTERVAL) {
+            self.checked_at = tick;
             cluster.update_certificate_host();
         }
-        match leads {
-            true => self.lead(tick).await,
-            false => self.follow(tick).await,
-        }
+        let is_check = passed > 0 && self.checked_at == tick;
+        let calm_ticks = match led_term {
+            Some(_) => self.lead(cluster, is_check).await,
+            None => self.follow(cluster).await,
+        };
+        let is_well = cluster.lease.state() == LeaseState::Valid
+            && health == DiskHealth::Well
+            && !cluster.crowding.is_pacing();
+        self.was_calm = is_well && calm_ticks > 0;
+        if is_well { calm_ticks } else { 0 }
     }
 
-    async fn lead(&mut self, tick: u64) {
-        let cluster = Arc::clone(&self.cluster);
-        if tick >= cluster.heartbeat_tick.load(Ordering::Relaxed) + ticks(cluster.timing.heartbeat)
-        {
+    fn judge_disk(&mut self, cluster: &Cluster) -> DiskHealth {
+        let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
+        self.disk.allow_for(cluster.log.unsynced_large_bytes());
+        let health = self.disk.judge(self.tick, synced, last, cluster.log.waits_for_room());
+        *cluster.disk_health.lock() = health;
+        cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
+        if health == DiskHealth::Well {
+            cluster.lease.set_overtaken(false);
+        }
+        health
+    }
+
+    async fn lead(&mut self, cluster: &Arc<Cluster>, is_check: bool) -> u64 {
+        let (tick, timing) = (self.tick, &cluster.timing);
+        let calm_interval = ticks(timing.heartbeat.max(timing.beat()));
+        let interval = if self.was_calm { calm_interval } else { ticks(timing.heartbeat) };
+        if tick >= cluster.heartbeat_tick.load(Ordering::Relaxed) + interval {
             cluster.heartbeat_tick.store(tick, Ordering::Relaxed);
             // An error means that openraft has ended, which `Node::failed` notices.
             cluster.raft.trigger().heartbeat().await.ok();
@@ -112,26 +153,26 @@ impl Ticker {
         // Logical time does not advance before this leader has taken over, or while it has no
         // quorum.
         if !cluster.leads_a_majority() || !cluster.inbox.is_open() {
-            return;
+            return 0;
         }
         cluster.clock.remember();
         if cluster.lease.renew(tick) {
             cluster.want_catch_up.notify_one();
         }
         cluster.replica.memory().set_pressed(cluster.failure_detector.has_memory_full(tick));
-        // If the inbox is full, a later tick proposes the record again.
+        // If the inbox is full, a later beat proposes the record again.
         let propose = |record: Part| {
             let is_accepted = cluster.inbox.push_own(record);
             cluster.outbox.wake();
             is_accepted
         };
-        for record in cluster.missing_records(tick) {
+        for record in cluster.missing_records(tick, is_check) {
             propose(record);
         }
         cluster.crowding.restart_leases_if_due(|| cluster.lease_restart().is_none_or(propose));
-        if tick.is_multiple_of(CHECK_TICKS) {
-            self.compare_digests();
-            let cluster = Arc::clone(&cluster);
+        if is_check {
+            self.compare_digests(cluster);
+            let cluster = Arc::clone(cluster);
             drop(task::spawn(async move {
                 cluster.correct_address().await;
                 cluster.finish_left_over().await;
@@ -142,10 +183,15 @@ impl Ticker {
         if is_due && cluster.hand_over_for_disk().await {
             self.handed_over_at = tick;
         }
+        if !cluster.is_pinged_by_all(tick) {
+            return 0;
+        }
+        let next_heartbeat = cluster.heartbeat_tick.load(Ordering::Relaxed) + calm_interval;
+        next_heartbeat.saturating_sub(tick).min(ticks(timing.beat()))
     }
 
-    async fn follow(&mut self, tick: u64) {
-        let cluster = &self.cluster;
+    async fn follow(&self, cluster: &Cluster) -> u64 {
+        let tick = self.tick;
         if cluster.is_removed(cluster.incarnation.member()) {
             cluster.fail(REMOVED);
         }
@@ -164,13 +210,13 @@ impl Ticker {
             }
             cluster.raft.trigger().elect(true).await.ok();
         }
+        leader.map_or(0, |_| cluster.elections.calm_ticks(tick))
     }
 
     /// Compares this leader's digest with those of the other members, and exits if a majority
     /// agrees on a different one. A follower that has diverged is told in the response to its next
     /// ping.
-    fn compare_digests(&mut self) {
-        let cluster = &self.cluster;
+    fn compare_digests(&mut self, cluster: &Cluster) {
         let own = |index| cluster.replica.digest_at(index);
         let verdicts = cluster.failure_detector.verdicts(own);
         let differing: Vec<u64> =
@@ -205,15 +251,29 @@ impl Cluster {
         is_heard.then_some(Leader { member, term })
     }
 
-    /// Transfers leadership because this member's disk is stalled. The others can commit without
-    /// it, but its own clients' ops would wait. Returns false if no follower has synced more of the
-    /// log.
+    /// True if all other members are linked to this leader, and have pinged it since the last beat.
+    fn is_pinged_by_all(&self, tick: u64) -> bool {
+        let since = tick.saturating_sub(ticks(self.timing.beat_overdue()));
+        let detector = &self.failure_detector;
+        self.with_metrics(|metrics| {
+            let members = metrics.membership_config.nodes().map(|(member, _)| *member);
+            members.filter(|member| *member != self.member()).all(|member| {
+                detector.was_heard_since(member, since)
+                    && detector.liveness(member, &self.reachability, tick) == Liveness::Alive
+            })
+        })
+    }
+
+    /// Transfers leadership because this member's disk is stalled. Returns false if no follower has synced more of the
+    /// log. This member then cannot save its next vote, and applies nothing until it has, so it sends its agents away.
     async fn hand_over_for_disk(&self) -> bool {
         let furthest = self.furthest_follower();
         let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
             return false;
         };
         tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
+        self.lease.set_overtaken(true);
+        self.host.lease_changed();
         self.raft.trigger().transfer_leader(to).await.ok();
         true
     }
@@ -227,7 +287,7 @@ impl Cluster {
 
     /// The records to propose so that the log reflects the current liveness and membership of each
     /// member.
-    fn missing_records(&self, tick: u64) -> Vec<Part> {
+    fn missing_records(&self, tick: u64, is_check: bool) -> Vec<Part> {
         let members_now: Vec<u64> = self.with_metrics(|metrics| {
             let committed = metrics.committed_membership_config.nodes();
             let effective = metrics.membership_config.nodes();
@@ -251,7 +311,7 @@ impl Cluster {
                 )
             };
             let on_clients = |member: MemberId| {
-                let is_due = tick.is_multiple_of(CHECK_TICKS) && members_now.contains(&member.0);
+                let is_due = is_check && members_now.contains(&member.0);
                 is_due
                     .then(|| self.failure_detector.record_on_clients(member, &state.queue, tick))?
             };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::ReadPolicy;
 use openraft::errors::Fatal;
@@ -11,8 +12,8 @@ use openraft::raft::{AppendError, AppendResult, VoteResponse};
 use tokio::sync::mpsc;
 
 use super::messages::{
-    self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage,
-    SequencedMessage, TermClockMessage, kind,
+    self, ClockMessage, Heartbeat, HeartbeatAnswer, LevelMessage, Ping, Pong, ReadIndexMessage,
+    RemovedMessage, SequencedMessage, TermClockMessage, kind,
 };
 use crate::cluster::Cluster;
 use crate::encoding;
@@ -62,6 +63,7 @@ pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: L
         Purpose::Join => Ok(()),
     };
     cluster.reachability.unlinked(member);
+    cluster.want_beat.notify_one();
     match ended {
         Ok(()) => tracing::debug!(member, ?purpose, "link ended"),
         Err(error) => tracing::debug!(member, ?purpose, %error, "link broken"),
@@ -150,7 +152,13 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
     match frame.kind {
         kind::PROBE => Ok(cluster.answer_probe(peer, &messages::read(&frame.body).map_err(text)?)),
         _ if cluster.has_withdrawn() => Err("this member was rolled back".to_owned()),
-        kind::APPEND => heartbeat(cluster, frame).await,
+        kind::APPEND => Ok(messages::appended(&heartbeat(cluster, &frame.body).await?)),
+        kind::HEARTBEAT => {
+            let Heartbeat { renewal, append } = messages::read(&frame.body).map_err(text)?;
+            let answer = heartbeat(cluster, &frame.body.slice_ref(append)).await?;
+            let ping = answer.is_ok().then(|| cluster.carried_ping(peer.member, renewal)).flatten();
+            Ok(messages::bytes(&HeartbeatAnswer { ping, appended: &messages::appended(&answer) }))
+        }
         kind::VOTE | kind::PRE_VOTE if cluster.awaits_probe_of(peer.member) => {
             Err("this member is starting".to_owned())
         }
@@ -195,8 +203,8 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> {
-    let (request, now) = messages::read_append(&frame.body).map_err(text)?;
+async fn heartbeat(cluster: &Cluster, body: &Bytes) -> Result<AppendResult<TypeConfig>, String> {
+    let (request, now) = messages::read_append(body).map_err(text)?;
     cluster.follow(&request, now);
     cluster.mark_for(&request.entries).await.map_err(text)?;
     let answer = cluster.raft.append_entries(request).await.map_err(text)?;
@@ -211,7 +219,7 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
         }
         _ => {}
     }
-    Ok(messages::appended(&answer.map(|_| None)))
+    Ok(answer.map(|_| None))
 }
 
 /// Handles one chunk of a snapshot. All links share one receiver.
@@ -293,6 +301,7 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
         }
         kind::GOODBYE => {
             cluster.failure_detector.goodbye(member);
+            cluster.want_beat.notify_one();
             Ok(Vec::new())
         }
         kind::SPACE => {
@@ -360,7 +369,7 @@ impl Cluster {
 
     /// Records that `member` is alive, and tells it whether its lease is renewed. Only a leader
     /// with a quorum renews leases.
-    fn answer_ping(&self, member: u64, ping: &Ping) -> Pong {
+    pub(super) fn answer_ping(&self, member: u64, ping: &Ping) -> Pong {
         let majority = self.leads_a_majority();
         let removed =
             majority && (self.failure_detector.is_leaving(member) || !self.is_member(member));
@@ -372,8 +381,11 @@ impl Cluster {
         // A member without clients can lag without harm, so it does not slow down puts.
         let has_clients = leads && !ping.declines_lease && self.is_open(member);
         self.failure_detector.set_memory_full(member, ping.is_overfull && has_clients);
-        let slows = self.replica.memory().is_overfull()
-            || self.failure_detector.has_memory_full(self.lease.tick());
+        let is_pressed = self.failure_detector.has_memory_full(self.lease.tick());
+        if majority {
+            self.replica.memory().set_pressed(is_pressed);
+        }
+        let slows = self.replica.memory().is_overfull() || is_pressed;
         let differs = leads && self.has_wrong_state(member);
         Pong { sent: ping.sent, now: self.clock.leader_time(), leads, slows, differs, removed }
     }

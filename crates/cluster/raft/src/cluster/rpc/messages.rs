@@ -52,6 +52,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const TERM_CLOCK: u8 = 21;
     pub(crate) const REPAIR: u8 = 22;
     pub(crate) const SPACE: u8 = 23;
+    /// From level 7, in place of an `APPEND` without entries.
+    pub(crate) const HEARTBEAT: u8 = 24;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -81,6 +83,30 @@ struct Piece<'a>(#[serde(borrow, serialize_with = "as_bytes")] &'a [u8]);
 /// Serde would write a slice element by element.
 fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
+}
+
+/// A heartbeat, with the answer to the ping that the last [`HeartbeatAnswer`] has carried.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Heartbeat<'a> {
+    pub(super) renewal: Option<Renewal>,
+    /// The body of an `APPEND`.
+    #[serde(borrow, serialize_with = "as_bytes")]
+    pub(super) append: &'a [u8],
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct HeartbeatAnswer<'a> {
+    pub(super) ping: Option<Ping>,
+    /// The body of the response to an `APPEND`.
+    #[serde(borrow, serialize_with = "as_bytes")]
+    pub(super) appended: &'a [u8],
+}
+
+/// A [`Pong`] that renews the lease, and has no other news. For any other, the follower has to ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::cluster) struct Renewal {
+    pub(in crate::cluster) sent: u64,
+    pub(in crate::cluster) slows: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -207,7 +233,7 @@ pub(in crate::cluster) struct WelcomeMessage {
     pub(in crate::cluster) member: u64,
 }
 
-/// Sent by each member to every other twice per second. The response is a `Probe` too.
+/// Sent by each member to every other, up to twice per second. The response is a `Probe` too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::cluster) struct Probe {
     /// The sender's configured member address.

@@ -4,7 +4,7 @@
 //! heartbeats use a pooled link.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,8 +22,9 @@ use openraft::raft::{
 use super::append_stream::{
     AppendStream, COMMIT_DELAY_MAX, Halves, Progress, Rpc, failed, rolled_back,
 };
-use super::messages::{self, kind};
+use super::messages::{self, Heartbeat, HeartbeatAnswer, Renewal, kind};
 use super::throttle::Throttle;
+use crate::cluster::Cluster;
 use crate::encoding;
 use crate::log_store::LogStore;
 use crate::types::SnapshotData;
@@ -33,6 +34,7 @@ use beanpole_coordination::clock::LogicalClock;
 use beanpole_coordination::rollbacks::Rollbacks;
 use beanpole_datadir::snapshot::{self, Call, CallError};
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
+use beanpole_queue::Level;
 use beanpole_system::simulated::reached;
 
 /// The backoff after a failed attempt to connect for a snapshot.
@@ -50,6 +52,8 @@ pub(crate) struct Network {
     log: LogStore,
     awaited: Arc<AwaitedCommits>,
     rollbacks: Arc<Rollbacks>,
+    /// Answers the pings that heartbeats bring back. It can be made only after openraft has started.
+    cluster: Arc<OnceLock<Weak<Cluster>>>,
 }
 
 /// openraft's RPC client for one member and one purpose.
@@ -62,6 +66,8 @@ pub(crate) struct MemberClient {
     /// for each step of its search for the last matching entry, and a new link costs several round
     /// trips.
     idle: Option<Halves>,
+    /// What the next heartbeat carries.
+    renewal: Option<Renewal>,
 }
 
 impl Network {
@@ -78,6 +84,7 @@ impl Network {
             log: log.clone(),
             awaited,
             rollbacks: Arc::default(),
+            cluster: Arc::default(),
         }
     }
 
@@ -85,9 +92,17 @@ impl Network {
         Arc::clone(&self.rollbacks)
     }
 
+    pub(crate) fn serve(&self, cluster: &Arc<Cluster>) {
+        self.cluster.get_or_init(|| Arc::downgrade(cluster));
+    }
+
+    fn cluster(&self) -> Option<Arc<Cluster>> {
+        self.cluster.get()?.upgrade()
+    }
+
     fn client(&self, target: u64, node: &openraft::BasicNode, purpose: Purpose) -> MemberClient {
         let address = node.addr.clone();
-        MemberClient { network: self.clone(), target, address, purpose, idle: None }
+        MemberClient { network: self.clone(), target, address, purpose, idle: None, renewal: None }
     }
 }
 
@@ -134,6 +149,29 @@ impl MemberClient {
         let answer = answer.filter(|answer| answer.kind != kind::REFUSED);
         answer.ok_or_else(|| unreachable(&io::Error::from(io::ErrorKind::NotConnected)))
     }
+
+    /// Sends a heartbeat that is encoded as `append`, and answers the ping that comes back with it.
+    async fn heartbeat(
+        &mut self,
+        append: Vec<u8>,
+        option: &RPCOption,
+    ) -> Rpc<AppendResult<TypeConfig>> {
+        let read =
+            |appended: &[u8]| messages::read_appended(appended).map_err(|error| failed(&error));
+        if self.network.cluster().is_none_or(|it| it.level() < Level::CARRIED_PINGS) {
+            return read(&self.call(kind::APPEND, append, option).await?.body);
+        }
+        let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
+        let frame = self.call(kind::HEARTBEAT, body, option).await?;
+        let answer: HeartbeatAnswer =
+            messages::read(&frame.body).map_err(|error| failed(&error))?;
+        if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
+            let pong = cluster.answer_ping(self.target, &ping);
+            let has_no_news = pong.leads && !pong.differs && !pong.removed;
+            self.renewal = has_no_news.then_some(Renewal { sent: pong.sent, slows: pong.slows });
+        }
+        read(answer.appended)
+    }
 }
 
 impl RaftNetworkV2<TypeConfig> for MemberClient {
@@ -150,8 +188,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     ) -> Rpc<AppendResult<TypeConfig>> {
         let mut body = Vec::new();
         messages::append(&request, self.network.clock.leader_time(), &mut body);
-        let answer = self.call(kind::APPEND, body, &option).await?;
-        match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
+        match self.heartbeat(body, &option).await? {
             // The response to a heartbeat names no entry.
             Ok(_) => Ok(Ok(request.prev_log_id)),
             // Only heartbeats take this path. Their `prev_log_id` is an entry that the member has

@@ -102,6 +102,10 @@ impl Trunk {
                 Ok(may_have_more) => may_have_more,
                 Err(breach) => return self.log_breach(&breach),
             };
+            // The client fails over at once, and gets no new trunk here until this member keeps up.
+            if server.is_overtaken() && self.state.lock().has_sessions() {
+                return End::Overtaken;
+            }
             if let Err(breach) = self.keep_small(&mut decoder, buffer) {
                 return self.log_breach(&breach);
             }

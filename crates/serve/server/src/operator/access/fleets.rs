@@ -12,6 +12,7 @@ use super::credentials::{RECORDS_PER_LIMIT, idle_of};
 use crate::operator::state::Operator;
 use beanpole_protocol::admin::{AccessRequest, Request};
 use beanpole_queue::CredentialBook;
+use beanpole_system::periodic;
 
 const ROUND: Duration = Duration::from_secs(1);
 
@@ -38,7 +39,7 @@ impl Operator {
         let Some(names) = self.names() else { return };
         let mut seen = Observations::default();
         loop {
-            tokio::time::sleep(ROUND).await;
+            periodic::next(ROUND).await;
             let Some(book) = names.book().filter(|_| self.server.may_answer()) else {
                 seen.0.values_mut().for_each(|it| it.rounds_overdue = 0);
                 self.serving_seconds.store(0, Ordering::Relaxed);

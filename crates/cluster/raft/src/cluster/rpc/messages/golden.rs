@@ -103,6 +103,9 @@ fn of_members() -> Vec<Message> {
     };
     let now = LogicalTime(1_000_000_000_000);
     let pong = Pong { sent: 12_345, now, leads: true, slows: false, differs: true, removed: false };
+    let heartbeat =
+        Heartbeat { renewal: Some(Renewal { sent: 12_345, slows: true }), append: &[7, 8] };
+    let answer = HeartbeatAnswer { ping: Some(ping), appended: &[9] };
     let action = Action::Delete { job: beanpole_queue::JobId(7) };
     let ops = OpsPart::Ops {
         member: MemberId(3),
@@ -122,6 +125,10 @@ fn of_members() -> Vec<Message> {
         ("hello", bytes(&info), plain::<MemberInfo>),
         ("ping", bytes(&ping), plain::<Ping>),
         ("ping, answer", bytes(&pong), plain::<Pong>),
+        ("heartbeat", bytes(&heartbeat), |body| read::<Heartbeat>(body).map(|it| bytes(&it))),
+        ("heartbeat, answer", bytes(&answer), |body| {
+            read::<HeartbeatAnswer>(body).map(|it| bytes(&it))
+        }),
         (
             "read index, answer",
             bytes(&ReadIndexMessage { index: 900, now }),
@@ -197,6 +204,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("sequenced", kind::SEQUENCED),
         ("repair", kind::REPAIR),
         ("space", kind::SPACE),
+        ("heartbeat", kind::HEARTBEAT),
     ];
     golden::check(
         "crates/cluster/raft/src/golden/kinds.txt",

@@ -138,6 +138,10 @@ impl TrunkState {
         self.output.len()
     }
 
+    pub(super) fn has_sessions(&self) -> bool {
+        !self.channels.is_empty()
+    }
+
     /// Whether all commands except blocked ones are answered, and the replies sent.
     pub(super) fn is_idle(&self) -> bool {
         self.output.is_empty() && self.channels.values().all(Channel::is_idle)
