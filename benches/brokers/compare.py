@@ -11,6 +11,7 @@ import signal
 import statistics
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import clusters
@@ -24,6 +25,9 @@ BROKERS: dict[str, tuple[type[clusters.Cluster], str]] = {
     "nats-unsynced": (clusters.NatsUnsynced, "nats-server"),
 }
 PROCESSES = (1, 16)
+# The kernel counts CPU time in steps of 10 ms, so a shorter measurement would be too coarse.
+IDLE_SECONDS = 10
+SETTLING_SECONDS = 3
 EXIT_SKIPPED = 77
 
 
@@ -58,6 +62,7 @@ def measure(name: str, seconds: float) -> dict[str, float]:
     figures: dict[str, float] = {}
     with tempfile.TemporaryDirectory(dir=place) as home, (cluster := kind(program, Path(home))).running():
         leader = cluster.eventually(cluster.leader)
+        figures["idle CPU of three nodes, ms per second"] = idle_cpu_seconds(cluster) / IDLE_SECONDS * 1e3
         for processes in PROCESSES:
             figures |= loads.throughput(cluster, leader, loads.Load(processes, True, seconds))
         # Later, a faster broker would have a larger backlog.
@@ -65,6 +70,13 @@ def measure(name: str, seconds: float) -> dict[str, float]:
         for processes in PROCESSES:
             figures |= loads.throughput(cluster, leader, loads.Load(processes, False, seconds))
         return figures | loads.failover(cluster, cluster.eventually(cluster.leader))
+
+
+def idle_cpu_seconds(cluster: clusters.Cluster) -> float:
+    time.sleep(SETTLING_SECONDS)
+    before, _ = cluster.usage()
+    time.sleep(IDLE_SECONDS)
+    return cluster.usage()[0] - before
 
 
 def print_table(results: dict[str, list[dict[str, float]]]) -> None:

@@ -1,9 +1,8 @@
-//! Measures how long clients wait when one of three members fails.
+//! Measures how long the clients of an agent wait when one of three members fails, with the last release and this build.
 //!
-//! Each round begins with three members in step. Eight connections to two of them put, reserve and delete
-//! jobs, one command at a time. Then the third member gets a fault. The gap is the longest time without an
-//! acknowledged write. The member is healed under load, and when all three are in step again, every job is
-//! accounted for. The exit status is 1 if a count that must be zero is not.
+//! Each round begins with the members of a created cluster in step. Eight connections to its agent put, reserve and
+//! delete jobs, one command at a time. Then a member gets a fault. It is healed under load, and when all three are in step
+//! again, every job is accounted for. The exit status is 1 if a count that must be zero is not.
 
 mod fault;
 mod options;
@@ -12,15 +11,18 @@ mod round;
 
 use std::{
     io::{self, Write},
+    path::Path,
     process::ExitCode,
 };
 
-use beanpole_testbed::{Cluster, ClusterOptions};
+use beanpole_chaos::program::released;
+use beanpole_testbed::{Agent, Cluster, ClusterOptions};
 
 use self::{
     fault::{Fault, Role},
     options::Options,
-    report::Report,
+    report::{Case, Report},
+    round::Outcome,
 };
 use crate::common::{
     Fallible,
@@ -35,13 +37,16 @@ pub fn main() -> ExitCode {
 }
 
 fn run(options: &Options, arguments: &[String]) -> Fallible<Ending> {
+    let old = match released(options.released.as_deref())? {
+        Ok(old) => old,
+        Err(why) => return Ok(Ending::Skipped(why)),
+    };
     let mut report = Report::default();
     for fault in options.faults() {
         for role in options.roles() {
-            if let Err(why) = lose_again_and_again(fault, role, options, &mut report) {
-                eprintln!("failover: {fault} of the {role}: {why}");
-                report.give_up(fault, role, why);
-            }
+            let measure = |program| lose_again_and_again(program, fault, role, options.rounds());
+            let released = measure(&old)?;
+            report.add(Case { fault, role, released, current: measure(launch::beanpole())? });
         }
     }
     let head = machine::report_head("failover", arguments, &[ServerKind::BeanpoleThree]);
@@ -49,24 +54,27 @@ fn run(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     Ok(Ending::passed_if(report.all_zeros_are_zero()))
 }
 
-/// Runs all rounds of one fault and one role, with one cluster.
+/// Runs all rounds of one fault and one role, with one cluster of `program`.
 fn lose_again_and_again(
+    program: &Path,
     fault: Fault,
     role: Role,
-    options: &Options,
-    report: &mut Report,
-) -> Result<(), String> {
-    let defaults = cluster_options(launch::beanpole()).map_err(|error| error.to_string())?;
-    let (has_cables, has_tls) = (fault == Fault::Cut, options.tls);
-    let mut cluster = Cluster::try_start(ClusterOptions { has_cables, has_tls, ..defaults })?;
-    for number in 1..=options.rounds() {
-        let outcome = round::run(&mut cluster, fault, role, number);
+    rounds: u32,
+) -> Fallible<Vec<Outcome>> {
+    let has_cables = fault == Fault::Cut;
+    let options = ClusterOptions { has_cables, is_created: true, ..cluster_options(program)? };
+    let mut cluster = Cluster::try_start(options)?;
+    let log = cluster.data(0).with_file_name("agent.log");
+    let agent = Agent::join(program, &cluster, "app", &log)?;
+    let mut outcomes = Vec::new();
+    for number in 1..=rounds {
+        let outcome = round::run(&mut cluster, agent.address(), (fault, role), number);
         let outcome = outcome.inspect_err(|_| eprintln!("{}", cluster.logs()))?;
         eprintln!("{}", report::progress(fault, role, number, &outcome));
         if !outcome.verdict.is_clean() {
             eprintln!("{:#?}\n{}", outcome.verdict, cluster.logs());
         }
-        report.add(fault, role, outcome);
+        outcomes.push(outcome);
     }
-    Ok(())
+    Ok(outcomes)
 }

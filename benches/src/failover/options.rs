@@ -1,5 +1,7 @@
 //! The command line: which faults, how often.
 
+use std::path::PathBuf;
+
 use clap::Parser;
 
 use super::fault::{Fault, Role};
@@ -21,9 +23,9 @@ pub(crate) struct Options {
     /// Only of these.
     #[arg(long, value_delimiter = ',')]
     roles: Vec<Role>,
-    /// Members speak TLS only.
+    /// The absolute path of the released server [default: built from its commit].
     #[arg(long)]
-    pub(crate) tls: bool,
+    pub(crate) released: Option<PathBuf>,
     /// Fewer rounds.
     #[arg(long)]
     quick: bool,

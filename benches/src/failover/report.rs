@@ -1,107 +1,73 @@
-//! Writes the results as a Markdown table: gaps with their aims, and counts that must be zero.
+//! Writes the results as a Markdown table: waits, and counts that must be zero.
 
-use std::{collections::BTreeMap, fmt::Write, time::Duration};
+use std::time::Duration;
 
 use super::{
     fault::{Fault, Role},
     round::Outcome,
 };
-
-/// The aim for the longest gap of any fault.
-const WORST_AIM: Duration = Duration::from_secs(1);
-/// The aim for the longest gap when a member is stopped with SIGTERM.
-const WORST_AIM_OF_TERM: Duration = Duration::from_millis(100);
-/// The aim for the median gap of a kill.
-const MEDIAN_AIM_OF_KILL: Duration = Duration::from_millis(450);
-
-/// All rounds, by fault and role.
-#[derive(Default)]
-pub(crate) struct Report {
-    outcomes: BTreeMap<(Fault, Role), Vec<Outcome>>,
-    given_up: Vec<String>,
-}
-
-impl Report {
-    /// Adds a round.
-    pub(crate) fn add(&mut self, fault: Fault, role: Role, outcome: Outcome) {
-        self.outcomes.entry((fault, role)).or_default().push(outcome);
-    }
-
-    /// Adds the reason why the remaining rounds of a fault could not be run.
-    pub(crate) fn give_up(&mut self, fault: Fault, role: Role, why: String) {
-        self.given_up.push(format!("{fault} of the {role}: {why}"));
-    }
-
-    /// Whether no job was lost, doubled or reserved twice, no command got an error, and no rounds are missing.
-    pub(crate) fn all_zeros_are_zero(&self) -> bool {
-        let mut outcomes = self.outcomes.values().flatten();
-        self.given_up.is_empty() && outcomes.all(|outcome| outcome.verdict.is_clean())
-    }
-
-    /// The whole report.
-    pub(crate) fn to_markdown(&self) -> String {
-        let mut text = String::from(HEAD);
-        for (&(fault, role), outcomes) in &self.outcomes {
-            writeln!(text, "{}", row(fault, role, outcomes)).expect("a String takes all");
-        }
-        let troubles =
-            self.outcomes.values().flatten().flat_map(|outcome| &outcome.verdict.described);
-        for trouble in troubles.chain(&self.given_up) {
-            write!(text, "\n- {trouble}").expect("a String takes all");
-        }
-        text.push('\n');
-        text
-    }
-}
+use crate::common::spread::Spread;
 
 const HEAD: &str = "
-The gap is the longest time without an acknowledged write over all eight clients, all of them of
-members that live: without a fault (worst), while a member is lost (median and worst, with the aims),
-while it comes back (worst). The counts are of all rounds and must be zero.
+The wait is that of the slowest put or delete of a round, in ms: while a member is lost (median [least-most] of the rounds), and at
+worst without a fault and while the member comes back. The counts are of all rounds of this build, and must be zero.
 
-| fault | of the | rounds | writes/s | without, ms | median ms | worst ms | coming back, ms | errors | lost | doubled | held twice | back |
-|---|---|---|---|---|---|---|---|---|---|---|---|---|
+| fault | of the | released | this build | / released | writes/s | without | coming back | errors | lost | doubled | held twice | back |
+|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|
 ";
 
-fn row(fault: Fault, role: Role, outcomes: &[Outcome]) -> String {
-    let sorted = |gap: fn(&Outcome) -> Duration| {
-        let mut gaps: Vec<Duration> = outcomes.iter().map(gap).collect();
-        gaps.sort();
-        gaps
+/// All rounds of one fault and role.
+pub(crate) struct Case {
+    pub(crate) fault: Fault,
+    pub(crate) role: Role,
+    pub(crate) released: Vec<Outcome>,
+    pub(crate) current: Vec<Outcome>,
+}
+
+#[derive(Default)]
+pub(crate) struct Report(Vec<Case>);
+
+impl Report {
+    pub(crate) fn add(&mut self, case: Case) {
+        self.0.push(case);
+    }
+
+    /// Whether this build has lost, doubled or reserved no job twice, and no command got an error.
+    pub(crate) fn all_zeros_are_zero(&self) -> bool {
+        self.outcomes().all(|outcome| outcome.verdict.is_clean())
+    }
+
+    pub(crate) fn to_markdown(&self) -> String {
+        let troubles = self.outcomes().flat_map(|outcome| &outcome.verdict.described);
+        let lines = self.0.iter().map(row).chain(troubles.map(|it| format!("\n- {it}")));
+        lines.fold(HEAD.to_owned(), |text, line| text + &line + "\n")
+    }
+
+    fn outcomes(&self) -> impl Iterator<Item = &Outcome> {
+        self.0.iter().flat_map(|case| &case.current)
+    }
+}
+
+fn row(Case { fault, role, released, current }: &Case) -> String {
+    let waits = |rounds: &[Outcome]| Spread::of(rounds.iter().map(|it| milliseconds(it.wait)));
+    let worst = |wait: fn(&Outcome) -> Duration| {
+        milliseconds(current.iter().map(wait).max().unwrap_or_default())
     };
-    let gaps = sorted(|outcome| outcome.gap);
-    let [before, healing] = [|it: &Outcome| it.gap_before, |it: &Outcome| it.gap_healing]
-        .map(|gap| sorted(gap).last().copied().unwrap_or_default());
-    let (median, worst) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
-    let worst_aim = if fault == Fault::Term { WORST_AIM_OF_TERM } else { WORST_AIM };
-    let median_aim = (fault == Fault::Kill).then_some(MEDIAN_AIM_OF_KILL);
-    let broken = |name| {
-        let counts = outcomes.iter().filter_map(|outcome| outcome.verdict.broken.get(name));
-        counts.sum::<u64>()
-    };
+    let broken = |name| current.iter().filter_map(|it| it.verdict.broken.get(name)).sum::<u64>();
     format!(
-        "| {fault} | {role} | {} | {:.0} | {:.0} | {} | {} | {:.0} | {} | {} | {} | {} | {} |",
-        outcomes.len(),
-        outcomes.iter().map(|outcome| outcome.rate).sum::<f64>() / outcomes.len() as f64,
-        milliseconds(before),
-        judged(median, median_aim),
-        judged(worst, Some(worst_aim)),
-        milliseconds(healing),
-        outcomes.iter().map(|outcome| outcome.verdict.troubles).sum::<usize>(),
+        "| {fault} | {role} | {:.0} | {:.0} | {:.2} | {:.0} | {:.0} | {:.0} | {} | {} | {} | {} | {} |",
+        waits(released),
+        waits(current),
+        waits(current).median / waits(released).median,
+        Spread::of(current.iter().map(|outcome| outcome.rate)).median,
+        worst(|it| it.wait_before),
+        worst(|it| it.wait_healing),
+        current.iter().map(|outcome| outcome.verdict.troubles).sum::<usize>(),
         broken("Q1"),
         broken("Q8"),
         broken("Q3"),
         broken("Q2"),
     )
-}
-
-fn judged(gap: Duration, aim: Option<Duration>) -> String {
-    let gap_ms = milliseconds(gap);
-    match aim {
-        None => format!("{gap_ms:.0}"),
-        Some(aim) if gap < aim => format!("{gap_ms:.0}, aim {} met", aim.as_millis()),
-        Some(aim) => format!("{gap_ms:.0}, aim {} **missed**", aim.as_millis()),
-    }
 }
 
 /// The line that shows the progress after a round.
@@ -113,11 +79,11 @@ pub(crate) fn progress(fault: Fault, role: Role, number: u32, outcome: &Outcome)
     };
     format!(
         "{fault:<12} of the {role:<9} round {number:>3}  {:>6.0}/s  without {:>4.0} ms  \
-         gap {:>5.0} ms  coming back {:>5.0} ms{verdict}",
+         wait {:>5.0} ms  coming back {:>5.0} ms{verdict}",
         outcome.rate,
-        milliseconds(outcome.gap_before),
-        milliseconds(outcome.gap),
-        milliseconds(outcome.gap_healing),
+        milliseconds(outcome.wait_before),
+        milliseconds(outcome.wait),
+        milliseconds(outcome.wait_healing),
     )
 }
 

@@ -18,7 +18,7 @@ use super::host::complete;
 use super::own_jobs::OwnJobs;
 use super::tally::Recorder;
 
-const SHARED_TUBE: &str = "load";
+const SHARED_TUBE: &str = "tube-load";
 /// The time to run of all jobs, seconds. It is longer than any load, so that no job is reserved twice.
 const TTR: u32 = 1000;
 /// The pause before a client connects to another member.
