@@ -285,7 +285,7 @@ impl Opened {
             want_beat: Notify::new(),
             pinging: Mutex::default(),
             ping_carried: Notify::new(),
-            heartbeat_tick: Default::default(),
+            heartbeat_due: Default::default(),
             failure: Mutex::new(None),
             failed: Notify::new(),
             changing: tokio::sync::Mutex::default(),

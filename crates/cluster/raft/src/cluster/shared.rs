@@ -117,9 +117,9 @@ pub(crate) struct Cluster {
     /// Notified when the lease is suspect, so that this member must catch up before it replies
     /// again.
     pub(crate) want_catch_up: Notify,
-    /// The tick of the leader's last heartbeat, which may be the one that confirms a read. A follower has only one in
+    /// The tick of the leader's next periodic heartbeat. One that confirms a read postpones it: a follower has only one in
     /// flight, so a needless periodic one would delay the next read by up to a round trip.
-    pub(crate) heartbeat_tick: AtomicU64,
+    pub(crate) heartbeat_due: AtomicU64,
     /// Why the process must exit, once [`Self::fail`] has been called.
     pub(crate) failure: Mutex<Option<String>>,
     pub(crate) failed: Notify,

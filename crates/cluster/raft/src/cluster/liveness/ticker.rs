@@ -143,10 +143,10 @@ impl Ticker {
 
     async fn lead(&mut self, cluster: &Arc<Cluster>, is_check: bool) -> u64 {
         let (tick, timing) = (self.tick, &cluster.timing);
-        let calm_interval = ticks(timing.heartbeat.max(timing.beat()));
-        let interval = if self.was_calm { calm_interval } else { ticks(timing.heartbeat) };
-        if tick >= cluster.heartbeat_tick.load(Ordering::Relaxed) + interval {
-            cluster.heartbeat_tick.store(tick, Ordering::Relaxed);
+        if tick >= cluster.heartbeat_due.load(Ordering::Relaxed) {
+            let interval =
+                if self.was_calm { timing.heartbeat.max(timing.beat()) } else { timing.heartbeat };
+            cluster.heartbeat_due.store(tick + ticks(interval), Ordering::Relaxed);
             // An error means that openraft has ended, which `Node::failed` notices.
             cluster.raft.trigger().heartbeat().await.ok();
         }
@@ -186,8 +186,7 @@ impl Ticker {
         if !cluster.is_pinged_by_all(tick) {
             return 0;
         }
-        let next_heartbeat = cluster.heartbeat_tick.load(Ordering::Relaxed) + calm_interval;
-        next_heartbeat.saturating_sub(tick).min(ticks(timing.beat()))
+        cluster.heartbeat_due.load(Ordering::Relaxed).saturating_sub(tick).min(ticks(timing.beat()))
     }
 
     async fn follow(&self, cluster: &Cluster) -> u64 {

@@ -23,6 +23,7 @@ use crate::types::{Entry, Payload, TypeConfig};
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::early::Scope;
 use beanpole_coordination::inbox::Offer;
+use beanpole_coordination::lease::ticks;
 use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
 use beanpole_planted::{self as planted, Bug};
@@ -416,7 +417,8 @@ impl Cluster {
         // A sole voter confirms a read without a heartbeat, which its learners still need.
         if self.leads() && self.with_metrics(|it| it.membership_config.voter_ids().count() > 1) {
             // The current tick is partly over. Counting it would let the periodic heartbeat come up to a tick early.
-            self.heartbeat_tick.store(self.lease.tick() + 1, Ordering::Relaxed);
+            let due = self.lease.tick() + 1 + ticks(self.timing.heartbeat);
+            self.heartbeat_due.store(due, Ordering::Relaxed);
         }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
