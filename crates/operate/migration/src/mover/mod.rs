@@ -326,13 +326,9 @@ fn pass_on_pauses(
 ) -> Result<(), MoveError> {
     // A census leaves out the last seconds of a pause.
     let soon = since_boot() + 2 * Duration::from_secs(PAUSE_SECONDS.into());
-    for (tube, end) in known.extract_if(.., |tube, _| !paused.contains_key(tube)) {
-        if end > soon {
-            warn(&format!(
-                "tube {tube} is no longer paused at the source, but stays paused at the target until you resume it there"
-            ));
-        }
-    }
+    let ended = known.extract_if(.., |tube, _| !paused.contains_key(tube));
+    let early = ended.filter(|(_, end)| *end > soon);
+    Report::resumed(&Vec::from_iter(early.map(|(tube, _)| tube.to_string())));
     paused.retain(|tube, _| !known.contains_key(tube));
     Report::paused(&paused);
     for (tube, seconds) in paused {

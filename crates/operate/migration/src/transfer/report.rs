@@ -192,14 +192,25 @@ impl Report {
         }
     }
 
+    /// Names tubes whose pause has ended early at the source.
+    pub(crate) fn resumed(tubes: &[String]) {
+        if !tubes.is_empty() {
+            warn(&format!(
+                "these tubes were resumed or emptied at the source, but their pause at the target lasts its full time: {}",
+                some_of(tubes)
+            ));
+        }
+    }
+
     /// Names the jobs of an interrupted batch that a worker may have finished at the source.
     pub(crate) fn may_run_twice(&mut self, jobs: &[&StagingJob]) {
-        for jobs in jobs.chunk_by(|one, next| one.tube == next.tube) {
+        let tubes = Vec::from_iter(BTreeSet::from_iter(jobs.iter().map(|job| job.tube.clone())));
+        if !tubes.is_empty() {
             warn(&format!(
-                "an interrupted batch of tube {} is being completed. If a client of the source has finished or deleted \
+                "an interrupted batch is being completed, with jobs of {}. If a client of the source has finished or deleted \
                  any of these jobs since the interruption, or the source's clock was set back, it may run twice. \
                  Their ids at the source: {}",
-                jobs[0].tube,
+                some_of(&tubes),
                 listed(jobs.iter().map(|job| job.id))
             ));
         }
