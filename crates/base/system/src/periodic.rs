@@ -6,6 +6,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep, timeout};
 
@@ -22,25 +23,28 @@ pub fn next(period: Duration) -> Sleep {
     sleep(time_to_next(since_boot().saturating_sub(origin), period))
 }
 
-/// Lets frequent housekeeping run when its thread is awake anyway, which is about ten times a second.
+/// Lets frequent housekeeping run when its thread is awake anyway.
 #[derive(Debug, Default)]
-pub struct Rounds(Notify);
+pub struct Rounds {
+    begun: Notify,
+    /// The time from the last round to the next, as announced.
+    pause: Mutex<Duration>,
+}
 
 impl Rounds {
-    /// The least time between two rounds, unless there is news.
-    pub const PAUSE_MIN: Duration = Duration::from_millis(80);
+    /// A task goes on without a round if that is late by this much, because it may be what the round waits for.
+    const LATE_MAX: Duration = Duration::from_millis(120);
 
-    /// A task goes on after this time even without a round.
-    const PAUSE_MAX: Duration = Duration::from_millis(200);
-
-    /// Wakes all tasks that wait.
-    pub fn begin(&self) {
-        self.0.notify_waiters();
+    /// Wakes all tasks that wait. The next round will begin soon after `pause`.
+    pub fn begin(&self, pause: Duration) {
+        *self.pause.lock() = pause;
+        self.begun.notify_waiters();
     }
 
     /// Waits for the next round. Cancel-safe.
     pub async fn next(&self) {
-        drop(timeout(Self::PAUSE_MAX, self.0.notified()).await);
+        let limit = *self.pause.lock() + Self::LATE_MAX;
+        drop(timeout(limit, self.begun.notified()).await);
     }
 }
 

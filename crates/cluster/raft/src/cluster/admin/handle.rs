@@ -114,7 +114,7 @@ impl Administration {
         leading(&self.cluster.raft).map(|leader| leader.term)
     }
 
-    /// Completes about ten times a second, and at once when [`Self::leading_term`] has changed.
+    /// Completes several times a second, and at once when [`Self::leading_term`] has changed.
     pub async fn next_round(&self) {
         self.cluster.store.state.rounds.next().await;
     }

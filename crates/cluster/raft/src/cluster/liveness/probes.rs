@@ -32,7 +32,7 @@ const INTERVALS_WHEN_IDLE: u32 = 3;
 
 /// After this many intervals, a new link is opened as a test, because an established link survives
 /// most of these problems.
-const INTERVALS_PER_NEW_LINK: u32 = 21;
+const INTERVALS_PER_NEW_LINK: u32 = 39;
 
 /// Keeps one probing task for each other member as the membership changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {

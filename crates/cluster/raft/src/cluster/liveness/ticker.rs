@@ -23,14 +23,19 @@ use beanpole_coordination::lease::{LeaseState, TICK, ticks};
 use beanpole_link::Purpose;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
-use beanpole_system::periodic::{self, Rounds};
-use beanpole_system::task;
+use beanpole_system::{periodic, task};
 
 /// The minimum interval between leadership transfers that a slow disk triggers.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 
 /// The interval for comparing digests and resuming interrupted membership changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The least time between two rounds of housekeeping. It is a little less than a calm beat, so that each has one.
+const ROUND_PAUSE: Duration = Duration::from_millis(80);
+
+/// The same while all is well, and nothing has been applied for a second.
+const IDLE_ROUND_PAUSE: Duration = Duration::from_millis(380);
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut ticker = Ticker { disk: DiskWatch::new(&cluster.timing), ..Ticker::default() };
@@ -106,10 +111,7 @@ impl Ticker {
             cluster.failure_detector.begin_term(tick);
             cluster.reachability.reset();
         }
-        if is_new_role || tick >= self.round_at + ticks(Rounds::PAUSE_MIN) {
-            self.round_at = tick;
-            cluster.store.state.rounds.begin();
-        }
+        self.begin_round_if_due(cluster, is_new_role);
         if cluster.meets_others() {
             cluster.leadership.observe(tick, cluster.heard_leader(tick));
         }
@@ -127,6 +129,16 @@ impl Ticker {
             && !cluster.crowding.is_pacing();
         self.was_calm = is_well && calm_ticks > 0;
         if is_well { calm_ticks } else { 0 }
+    }
+
+    fn begin_round_if_due(&mut self, cluster: &Cluster, is_new_role: bool) {
+        let is_idle = self.was_calm
+            && cluster.applied_indexes.a_second_ago() == Some(cluster.log.last_index());
+        let pause = if is_idle { IDLE_ROUND_PAUSE } else { ROUND_PAUSE };
+        if is_new_role || self.tick >= self.round_at + ticks(pause) {
+            self.round_at = self.tick;
+            cluster.store.state.rounds.begin(pause);
+        }
     }
 
     fn judge_disk(&mut self, cluster: &Cluster) -> DiskHealth {
