@@ -13,7 +13,7 @@ fn a_job_that_is_taken_from_a_load_is_missed() {
     let traffic = Traffic::start(&Load::on(vec![address]));
     traffic.wait_for_writes(100, PATIENCE).expect("it works");
     let mut thief = server.connect();
-    for command in ["use load", "watch load", "ignore default"] {
+    for command in ["use tube-load", "watch tube-load", "ignore default"] {
         thief.ask(command).expect("a reply");
     }
     let reserved = thief.ask("reserve").expect("a reply");
