@@ -9,7 +9,7 @@ use crate::support::{agent_before, alone, cluster_of, now};
 /// A member needs ten heartbeats or their answers, and some housekeeping. One that ticked every 20 ms would exceed this.
 const MEMBER_WAKEUPS_MAX: f64 = 65.0;
 
-/// The pings of three trunks, once a second, and some housekeeping.
+/// Four pings a second on the worker's trunk, a few on the others, and some housekeeping.
 const AGENT_WAKEUPS_MAX: f64 = 30.0;
 
 /// How often the main thread has gone to sleep.

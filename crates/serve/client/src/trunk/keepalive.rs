@@ -156,9 +156,11 @@ impl Trunk {
             && (members.has_answering() || !members.awaits_reply())
     }
 
-    /// The longest time between two pings. New sessions go to the leader.
+    /// The longest time between two pings. Without any session, the leader's trunk still has to show when an outage begins.
     fn idle_interval(&self, members: &Members) -> Duration {
-        let is_depended_on = self.sessions() > 0 || self.leading_term().is_some();
+        let has_no_session = || members.roster.lock().trunks.iter().all(|it| it.sessions() == 0);
+        let is_depended_on =
+            self.sessions() > 0 || self.leading_term().is_some() && has_no_session();
         let wanted = match is_depended_on {
             true => {
                 fleet_interval(members).max(members.options().ping_limit / IDLE_PINGS_PER_LIMIT)
