@@ -216,6 +216,11 @@ impl Replica {
         drop(tokio::time::timeout(limit, self.until(all)).await);
     }
 
+    /// Completes when this member's ops are applied, except for early ones, or after `limit`.
+    pub(super) async fn own_ops_committed(&self, limit: Duration) {
+        drop(tokio::time::timeout(limit, self.until(|| !self.outbox.awaits_commit())).await);
+    }
+
     /// True if the log has opened this member's present incarnation.
     pub(super) fn is_open(&self) -> bool {
         self.with_state(|state| self.is_open_in(&state.queue))

@@ -124,6 +124,9 @@ impl Cluster {
     /// released immediately.
     pub(crate) async fn say_goodbye(&self) {
         let Some((leader, address)) = self.other_leader() else { return };
+        // The goodbye takes another link. If it overtook the ends of sessions, jobs that no worker has received would
+        // count as attempts.
+        self.replica.own_ops_committed(self.timing.election_max).await;
         ask(self, (leader, &address), kind::GOODBYE).await;
     }
 }
