@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, Renewal, kind};
@@ -22,6 +22,7 @@ use crate::types::Vote;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::lease::{LeaseState, TICK};
 use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
+use beanpole_system::clock::since_boot;
 use beanpole_system::periodic;
 
 /// The longest time between two pings, unless heartbeats carry them.
@@ -68,7 +69,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             }
         }
         cluster.want_beat.notify_one();
-        tokio::time::sleep(RETRY).await;
+        sleep(RETRY).await;
     }
 }
 
@@ -154,9 +155,9 @@ async fn ping_leader(
     }
     *cluster.pinging.lock() = Some(Pinging { leader, ..Pinging::default() });
     let interval = cluster.timing.heartbeat.clamp(TICK, INTERVAL_MAX);
-    let (mut pinged_at, mut due) = (Instant::now(), Instant::now());
-    // `Some` while a ping has no response.
-    let mut silent_at: Option<Instant> = None;
+    let (mut pinged_at, mut due) = (since_boot(), since_boot());
+    // The boot time at which the link counts as dead, while a ping has no response.
+    let mut silent_at: Option<Duration> = None;
     let mut is_leaving = false;
     loop {
         tokio::select! {
@@ -176,14 +177,14 @@ async fn ping_leader(
                 if silent_at.is_some() {
                     continue;
                 }
-                due = Instant::now() + cluster.timing.beat_overdue().max(interval);
-                if pinged_at.elapsed() < LINK_CHECK_INTERVAL {
+                due = since_boot() + cluster.timing.beat_overdue().max(interval);
+                if since_boot() < pinged_at + LINK_CHECK_INTERVAL {
                     continue;
                 }
             }
-            () = sleep_until(due) => {}
+            () = sleep(due.saturating_sub(since_boot())) => {}
         }
-        pinged_at = Instant::now();
+        pinged_at = since_boot();
         let is_link_late = silent_at.is_some();
         if pinged_at >= *silent_at.get_or_insert(pinged_at + silence_max) {
             return Err(LinkError::TimedOut.into());

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 use crate::cluster::shared::REMOVED;
@@ -39,21 +39,22 @@ const IDLE_ROUND_PAUSE: Duration = Duration::from_millis(380);
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut ticker = Ticker { disk: DiskWatch::new(&cluster.timing), ..Ticker::default() };
-    let mut due = Instant::now();
+    let mut delay = Duration::ZERO;
     loop {
-        let calm_ticks = ticker.beat(&cluster, due.elapsed()).await;
+        let calm_ticks = ticker.beat(&cluster, delay).await;
         let pause = match calm_ticks {
             // Each process has its own phase, so that two followers do not campaign at the same moment.
             0 => periodic::next(TICK),
             _ => sleep(TICK * u32::try_from(calm_ticks).unwrap_or(1)),
         };
         cluster.lease.rest(calm_ticks.max(1));
-        due = pause.deadline();
+        let due = pause.deadline();
         tokio::select! {
             biased;
             () = cluster.want_beat.notified() => {}
             () = pause => {}
         }
+        delay = due.elapsed();
     }
 }
 
