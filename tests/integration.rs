@@ -12,6 +12,8 @@
 mod access;
 #[cfg(feature = "all-tests")]
 mod actions;
+#[cfg(feature = "all-tests")]
+mod addresses;
 mod agent;
 mod cluster;
 mod conformance;

@@ -319,7 +319,7 @@ impl Cluster {
             client.set_members(&members)?;
             let (drain, stop) = (Box::pin(drain.map(|()| None)), Box::pin(std::future::pending()));
             beanpole_system::task::spawn(async move {
-                beanpole_agent::serve(listener, client, Arc::default(), drain, stop).await;
+                beanpole_agent::serve(listener, None, client, Arc::default(), drain, stop).await;
                 Process::current().end(Ending::Kill);
             });
             Ok(())

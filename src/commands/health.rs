@@ -59,8 +59,8 @@ struct Probe {
     #[arg(long)]
     ready: bool,
 
-    /// The server's metrics address (default: BEANPOLE_METRICS)
-    #[arg(long, value_name = "ADDR")]
+    /// The server's metrics address, or the address of an agent (default: BEANPOLE_METRICS)
+    #[arg(long, visible_alias = "agent", value_name = "ADDR")]
     metrics: Option<String>,
 
     /// Read the address from this configuration file of the server

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::cluster::members::keys_warning;
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
-use super::new_member::{MemberArguments, Prepared, conclude, configure, start};
+use super::new_member::{MemberArguments, Prepared, conclude, configure, share, start};
 use super::values::{TOKEN_HELP, read_member};
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
@@ -81,7 +81,9 @@ impl Arguments {
                 text,
                 self.json.then(|| json!({"config": layout.config.display().to_string()})),
             );
-            return start(host, must_start, |_, _| Ok(()));
+            return start(host, must_start, move |_, layout| {
+                share(self.member.shared_agent, layout, &address)
+            });
         }
         if let Some(previous) = previous {
             say_now(&format!("The previous data of this host is in {}.", previous.display()));
@@ -98,7 +100,7 @@ impl Arguments {
                 true => format!("{}\n", json!({"config": config, "member": id})),
                 false => format!("This host is member {id}, with the configuration {config}.\n"),
             });
-            Ok(())
+            share(self.member.shared_agent, layout, &address)
         })
     }
 }

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
+use super::agent::SharedHost;
 use super::announcement::announce;
 use super::connection::block_on;
 use super::exit::{Step, end, keep_files_private, print, say_now, setup_failed, setup_status};
 use super::server;
 use super::without_root::confirm_member;
-use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
+use beanpole_config::{MemberFlags, PORT_DEFAULT, SharedAgent, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{
     HostLock, Layout, MemberAddress, NewInvitation, Role, Service, SetupError, establish,
@@ -38,6 +39,10 @@ pub(super) struct MemberArguments {
     #[arg(long)]
     foreground: bool,
 
+    /// Also run an agent here for plain clients on other hosts, as in '0.0.0.0:11300 from=10.0.0.0/24 put=* work=* look=*'
+    #[arg(long, value_name = "'ADDRESS from=NETWORK,.. PERMISSION..'", value_parser = SharedAgent::read)]
+    pub(super) shared_agent: Option<SharedAgent>,
+
     #[command(flatten)]
     pub(super) flags: MemberFlags,
 }
@@ -63,6 +68,9 @@ impl MemberArguments {
         let address = MemberAddress::new(&self.address, port.unwrap_or(PORT_DEFAULT))?;
         self.check(&layout)?;
         confirm_member(&layout, self.foreground)?;
+        if self.shared_agent.is_some() {
+            SharedHost::beside(&layout)?;
+        }
         if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {
             say_now(
                 "warning: with these paths, the unit beanpole is not used, and the server ends with this command. For \
@@ -119,6 +127,16 @@ pub(super) fn configure(
         say_now("The server is already running: changed settings apply from its next start.");
     }
     Ok(())
+}
+
+/// Starts the shared agent, if one was asked for. The member must be serving.
+pub(super) fn share(
+    agent: Option<SharedAgent>,
+    layout: &Layout,
+    address: &MemberAddress,
+) -> Result<(), SetupError> {
+    let Some(agent) = agent else { return Ok(()) };
+    SharedHost::beside(layout)?.start_created((layout, address), &agent)
 }
 
 /// Starts the systemd unit, if the member has one. `finish` gets the lock once the server runs.

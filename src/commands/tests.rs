@@ -91,7 +91,7 @@ fn a_bad_command_says_how_it_is_used() {
 fn an_agent_listens_where_a_server_does() {
     let Ok(Command::Agent(agent)) = read("agent --members a:1,b:2") else { panic!() };
     assert_eq!(agent.members, ["a:1", "b:2"]);
-    assert_eq!((agent.listen.as_str(), agent.lease), ("127.0.0.1:11300", None));
+    assert_eq!((agent.listen, agent.lease), (None, None));
     for lease in ["60", "+60", "60s", "1m"] {
         let read = read(&format!("agent --members a:1 --lease {lease}"));
         assert!(matches!(read, Ok(Command::Agent(agent)) if agent.lease == Some(60)), "{lease}");

@@ -48,7 +48,7 @@ const ROWS: &[Row] = &[
     ("", "stats-job 2", "", "", NOT_FOUND),
     ("", "stats-tube a", "plw", "OK ", UNKNOWN),
     ("", "stats-tube b", "", "", UNKNOWN),
-    ("", "stats", "l", "OK ", UNKNOWN),
+    ("", "stats", "plwm", "OK ", UNKNOWN),
     ("use a", "kick 9", "m", "KICKED 1", UNKNOWN),
     ("", "kick-job 3", "m", "KICKED", NOT_FOUND),
     ("", "kick-job 4", "", "", NOT_FOUND),

@@ -3,6 +3,7 @@
 mod fail_after;
 mod port;
 mod reach;
+mod shared;
 mod stopping;
 
 use std::io;
@@ -17,6 +18,7 @@ use sd_notify::NotifyState;
 
 use self::fail_after::FailAfter;
 use self::port::Port;
+pub(super) use self::shared::SharedHost;
 use self::stopping::stop_requests;
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
@@ -27,11 +29,11 @@ use super::values::{TOKEN_HELP, seconds_up_to};
 use super::without_root::confirm_client;
 use crate::http::MetricsPort;
 use crate::{logging, reload};
-use beanpole_agent::{Figures, Libraries};
+use beanpole_agent::{Admission, Figures, Libraries};
 use beanpole_client::{Client, Options, OptionsError, Security};
 use beanpole_config::{
-    ConfigError, LogFormat, metrics_of_server, path_parser, read_dialled, read_listened,
-    tls_of_agent,
+    ConfigError, LogFormat, SharedAgent, metrics_of_server, path_parser, read_dialled,
+    read_listened, read_shared_agent, tls_of_agent,
 };
 use beanpole_metrics::Board;
 use beanpole_protocol::parse_seconds;
@@ -51,13 +53,13 @@ const MANUAL: [&str; 6] =
 #[derive(Debug, Args)]
 #[command(
     next_display_order = 1,
-    group = ArgGroup::new("by_secret").args(["peers"]).conflicts_with_all(MANUAL).conflicts_with("join")
+    group = ArgGroup::new("by_secret").args(["peers"]).conflicts_with_all(MANUAL).conflicts_with("join"),
+    group = ArgGroup::new("setup").args(["join", "declaration"])
 )]
 pub(super) struct Arguments {
-    /// The address that client libraries connect to
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = LISTEN_DEFAULT,
-          value_parser = read_listened)]
-    pub(super) listen: String,
+    /// The address that client libraries connect to (default: 127.0.0.1:11300, or that of the shared agent)
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = read_listened)]
+    pub(super) listen: Option<String>,
 
     /// Give this host's jobs to other workers once it has been cut off for this long, from 1s to 60s (default: each
     /// job stays until its TTR ends)
@@ -117,13 +119,18 @@ pub(super) struct Arguments {
     #[command(flatten)]
     declared: DeclaredArguments,
 
+    /// Be the shared agent of this declaration. On a host with systemd, the unit beanpole-member runs this for you
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), conflicts_with_all = MANUAL,
+          conflicts_with_all = ["join", "peers", "listen"])]
+    declaration: Option<PathBuf>,
+
     /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
     /// or ~/.local/state/beanpole/agent)
     #[arg(long, value_name = "DIR", value_parser = path_parser(), conflicts_with_all = MANUAL)]
     state_dir: Option<PathBuf>,
 
-    /// With --join, run the agent in this process, even if the systemd unit is installed
-    #[arg(long, requires = "join")]
+    /// With --join or --declaration, run the agent in this process, even if the systemd unit is installed
+    #[arg(long, requires = "setup")]
     foreground: bool,
 
     /// Move to an unrelated cluster even while this agent's own cluster is running
@@ -214,9 +221,21 @@ impl Arguments {
     }
 
     fn start(&self) -> Result<(), AgentError> {
-        let inherited = Port::inherited(&self.listen).map_err(|error| self.cannot_listen(error))?;
         logging::start(u8::from(self.verbose), self.log_format.unwrap_or(LogFormat::Text));
-        let (source, is_service) = self.source()?;
+        let host = self.host()?;
+        let is_service = host.as_ref().is_some_and(|it| it.is_service);
+        if let (Some(host), Some(declaration)) = (&host, &self.declaration) {
+            if is_service {
+                return Ok(host.follow(declaration)?);
+            }
+            let missing = format!("{} has no shared_agent", declaration.display());
+            let declared = read_shared_agent(declaration).and_then(|it| it.ok_or(missing));
+            host.declare(&declared.map_err(SetupError::Invalid)?)?;
+        }
+        let source = self.source(host.as_ref())?;
+        // Flags that name other credentials also have other permissions than the line.
+        let is_own = self.members.is_empty() && self.declared.peers.is_empty();
+        let shared = host.filter(|_| is_own).map(|it| it.saved()).transpose()?.flatten();
         if let Source::Token(dir, token) = &source {
             let is_running = !Profile::has_used(dir, token) && Profile::has_follower(dir);
             if is_service || is_running {
@@ -227,7 +246,7 @@ impl Arguments {
             (None, Source::Saved(dir) | Source::Token(dir, _)) => FailAfter::saved_in(dir)?,
             (flag, _) => flag.unwrap_or_default(),
         };
-        self.launch(inherited, fail_after, &source)
+        self.launch(shared, fail_after, &source)
     }
 
     /// Joins for the systemd unit, which it starts, or else for an agent that is running.
@@ -272,8 +291,8 @@ impl Arguments {
 
     /// Refuses an agent that would connect to itself.
     pub(super) fn check_listen_address(&self) -> Result<(), String> {
-        let listen = &self.listen;
-        if !self.members.contains(listen) {
+        let listen = self.listen.as_deref().unwrap_or(LISTEN_DEFAULT);
+        if !self.members.iter().any(|it| it == listen) {
             return Ok(());
         }
         Err(format!(
@@ -281,13 +300,10 @@ impl Arguments {
         ))
     }
 
-    /// Also returns whether the systemd unit is to run the agent.
-    fn source(&self) -> Result<(Source, bool), SetupError> {
-        if !self.members.is_empty() {
-            return Ok((Source::Flags, false));
-        }
+    /// The state directory and who runs the agent; `None` without a home directory.
+    fn host(&self) -> Result<Option<SharedHost>, SetupError> {
         // The unit would not get these flags.
-        let has_flags = self.listen != LISTEN_DEFAULT
+        let has_flags = self.listen.as_ref().is_some_and(|it| it != LISTEN_DEFAULT)
             || self.metrics.is_some()
             || self.lease.is_some()
             || self.drain_timeout.is_some()
@@ -298,7 +314,8 @@ impl Arguments {
             .state_dir
             .clone()
             .or_else(|| std::env::var_os("STATE_DIRECTORY").map(PathBuf::from));
-        let is_meant_for_unit = self.join.is_some() && named.is_none() && !self.foreground;
+        let is_setup = self.join.is_some() || self.declaration.is_some();
+        let is_meant_for_unit = is_setup && named.is_none() && !self.foreground;
         let is_service = is_meant_for_unit && Service::AGENT.is_available();
         if is_service && has_flags {
             let why = "the systemd unit takes its options from /etc/beanpole/agent.env: set OPTIONS there, or pass --foreground";
@@ -306,26 +323,29 @@ impl Arguments {
         }
         let dir = named
             .or_else(|| if is_service { Some(Service::AGENT.dir()) } else { state_dir("agent") });
-        let missing = || {
-            SetupError::Invalid(
-                "no cluster specified: pass --join TOKEN or --members HOST:PORT,..".to_owned(),
-            )
-        };
-        let homeless =
-            || SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned());
-        let source = match (self.declared.access()?, &self.join) {
-            (Some(access), _) => Source::Declared(dir.ok_or_else(homeless)?, access),
-            (None, Some(token)) => {
-                Source::Token(dir.ok_or_else(homeless)?, JoinToken::read(token, Role::Agent)?)
-            }
-            (None, None) => {
-                Source::Saved(dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?)
-            }
-        };
-        if is_meant_for_unit && let Source::Token(dir, _) = &source {
+        if is_meant_for_unit && let Some(dir) = &dir {
             confirm_client(Service::AGENT, dir)?;
         }
-        Ok((source, is_service))
+        Ok(dir.map(|dir| SharedHost { dir, is_service }))
+    }
+
+    fn source(&self, host: Option<&SharedHost>) -> Result<Source, SetupError> {
+        if !self.members.is_empty() {
+            return Ok(Source::Flags);
+        }
+        let invalid = |why: &str| SetupError::Invalid(why.to_owned());
+        let missing = "no cluster specified: pass --join TOKEN or --members HOST:PORT,..";
+        let homeless = "there is no home directory: pass --state-dir DIR";
+        let dir = |why| host.map(|it| it.dir.clone()).ok_or_else(|| invalid(why));
+        if let Some(token) = &self.join {
+            return Ok(Source::Token(dir(homeless)?, JoinToken::read(token, Role::Agent)?));
+        }
+        let saved = || host.map_or(Ok(None), SharedHost::declared_access);
+        match self.declared.access()?.map_or_else(saved, |it| Ok(Some(it)))? {
+            Some(access) => Ok(Source::Declared(dir(homeless)?, access)),
+            None if Profile::exists(&dir(missing)?) => dir(missing).map(Source::Saved),
+            None => Err(invalid(missing)),
+        }
     }
 
     /// Joins the cluster, or opens the profile of an earlier `--join`, unless the flags name the members.
@@ -346,14 +366,18 @@ impl Arguments {
         }))
     }
 
-    /// Serves client libraries until a signal, on `port` if it has inherited one. The port opens before the agent looks for
+    /// Serves client libraries until a signal. The port opens before the agent looks for
     /// its cluster, so that producers get their answers meanwhile, and systemd can start the workers.
     fn launch(
         &self,
-        port: Option<Port>,
+        shared: Option<SharedAgent>,
         fail_after: FailAfter,
         source: &Source,
     ) -> Result<(), AgentError> {
+        let listen = self.listen.as_ref().or(shared.as_ref().map(|it| &it.listen));
+        let listen = listen.map_or(LISTEN_DEFAULT, String::as_str).to_owned();
+        let cannot_listen = |source| AgentError::Listen { address: listen.clone(), source };
+        let port = Port::inherited(&listen).map_err(cannot_listen)?;
         let metrics = self.metrics_address()?;
         open_files::raise_limit();
         let runtime = task::runtime()
@@ -363,10 +387,11 @@ impl Arguments {
                 stop_requests(self.parent.is_none()).map_err(cannot_handle_signals)?;
             let limit = self.drain_timeout.map(|it| Duration::from_secs(it.into()));
             let drain = drain.map(move |()| limit).boxed();
-            let port = port.map_or_else(|| Port::bind(&self.listen), Ok);
-            let (listener, address) =
-                port.and_then(Port::into_listener).map_err(|error| self.cannot_listen(error))?;
-            if address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback()) {
+            let port = port.map_or_else(|| Port::bind(&listen), Ok);
+            let (listener, address) = port.and_then(Port::into_listener).map_err(cannot_listen)?;
+            if let Some(shared) = &shared {
+                tracing::info!(target: "beanpole", networks = shared.networks(), "this is a shared agent");
+            } else if address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback()) {
                 tracing::warn!(target: "beanpole", "every host that can reach {address} has this agent's permissions, without TLS or a password");
             }
             let lease = self.lease.map_or(Options::default().lease, Duration::from_secs);
@@ -376,6 +401,7 @@ impl Arguments {
             drop(sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]));
             let served = beanpole_agent::serve(
                 listener,
+                shared.map(|it| Box::new(move |client| it.admits(client)) as Admission),
                 client.clone(),
                 Arc::clone(&libraries),
                 drain,
@@ -439,10 +465,6 @@ impl Arguments {
             drop(task::spawn(figures.keep_posted(board)));
         }
         Ok(members.join(","))
-    }
-
-    fn cannot_listen(&self, source: io::Error) -> AgentError {
-        AgentError::Listen { address: self.listen.clone(), source }
     }
 
     /// The files of TLS; `None` without it.

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, setup_failed};
 use crate::commands::new_member::{
-    MemberArguments, Prepared, configure, invite_members, start, warn_of_foreign,
+    MemberArguments, Prepared, configure, invite_members, share, start, warn_of_foreign,
 };
 use beanpole_config::certificate_seconds;
 use beanpole_planted::Bug;
@@ -41,7 +41,8 @@ impl Arguments {
         start(host, must_start, move |host, layout| {
             let is_own = must_start && !layout.is_service;
             block_on(host.initialize(is_own))?;
-            invite_members(layout, is_own, json.then(|| json!({})))
+            invite_members(layout, is_own, json.then(|| json!({})))?;
+            share(self.member.shared_agent, layout, &address)
         })
     }
 }

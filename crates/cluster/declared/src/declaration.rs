@@ -132,6 +132,11 @@ impl DeclaredSecret {
         hex(&self.mac(&[b"token"]).finalize().into_bytes())
     }
 
+    /// The contents of the shared agent's secret file, if this is the members' secret. They do not reveal it.
+    pub fn for_shared_agent(&self) -> String {
+        hex(&self.mac(&[b"shared agent"]).finalize().into_bytes())
+    }
+
     /// The first part names the purpose, and only the last may vary in length.
     pub(crate) fn mac(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
         let mut mac = Hmac::new_from_slice(&self.0).expect("HMAC takes keys of any length");

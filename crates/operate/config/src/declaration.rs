@@ -7,6 +7,7 @@ use serde::Deserialize;
 use toml::Value;
 
 use super::file::pasted_character;
+use super::shared_agent::SharedAgent;
 use beanpole_declared::{Declaration, DeclaredClient, DeclaredSecret, MEMBER_TOKEN_NAME};
 use beanpole_protocol::{Credentials, TubePattern, canonical_rule};
 use beanpole_server::access::Rights;
@@ -24,6 +25,20 @@ const SAME_SECRET: &str = "the members or another client have the same secret: g
 /// A member tries each client's secret on a question.
 const CLIENTS_MAX: usize = 64;
 
+/// The name of the client that all shared agents are.
+const SHARED_NAME: &str = "shared";
+
+/// What the shared agent of a declaration needs.
+#[derive(Clone, PartialEq, Eq)]
+pub struct DeclaredSharedAgent {
+    /// Its line.
+    pub agent: SharedAgent,
+    /// The member addresses.
+    pub peers: Vec<String>,
+    /// The contents of its secret file.
+    pub secret: String,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -31,6 +46,7 @@ struct File {
     secret_file: PathBuf,
     form: Option<bool>,
     recover: Option<String>,
+    shared_agent: Option<String>,
     #[serde(default)]
     agents: BTreeMap<String, Value>,
     #[serde(default)]
@@ -59,6 +75,26 @@ pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declar
     let mut declaration = read(path).and_then(|file| file.check(path, before)).map_err(located)?;
     declaration.invalid_table = declaration.invalid_table.map(located);
     Ok(declaration)
+}
+
+/// Reads the shared agent of a declaration, if it has one.
+///
+/// # Errors
+///
+/// As [`read_declaration`], and its line is invalid.
+pub fn read_shared_agent(path: &Path) -> Result<Option<DeclaredSharedAgent>, String> {
+    let shared = |file: File| {
+        let Some(line) = &file.shared_agent else { return Ok(None) };
+        let agent = SharedAgent::read(line).map_err(|why| format!("shared_agent: {why}"))?;
+        let secret = secret_beside(path, &file.secret_file)?.for_shared_agent();
+        Ok(Some(DeclaredSharedAgent { agent, peers: peers(&file.peers)?, secret }))
+    };
+    read(path).and_then(shared).map_err(|why| format!("{}: {why}", path.display()))
+}
+
+fn secret_beside(declaration: &Path, file: &Path) -> Result<DeclaredSecret, String> {
+    DeclaredAccess::read_secret(&declaration.with_file_name("").join(file))
+        .map_err(|it| it.to_string())
 }
 
 /// The secret files of a declaration that every user can read.
@@ -93,10 +129,7 @@ fn read(path: &Path) -> Result<File, String> {
 
 impl File {
     fn check(self, path: &Path, before: &[DeclaredClient]) -> Result<Declaration, String> {
-        let secret = |file: &Path| {
-            DeclaredAccess::read_secret(&path.with_file_name("").join(file))
-                .map_err(|it| it.to_string())
-        };
+        let secret = |file: &Path| secret_beside(path, file);
         let mut declaration = Declaration {
             may_form: self.form.unwrap_or(true),
             recover: self.recover.as_ref().map(|it| it.trim().to_owned()),
@@ -139,8 +172,12 @@ impl File {
             Ok::<_, String>(DeclaredClient::new(name, secret(&client.secret_file)?, allow))
         };
         let mut tables: Vec<_> = tables
-            .map(|(table, (name, client))| (table, name, read(table, name, client)))
+            .map(|(table, (name, client))| {
+                (format!("[{table}.{name}]"), name.as_str(), read(table, name, client))
+            })
             .collect();
+        let shared = self.shared_agent.as_ref().map(|it| shared_client(it, &declaration.secret));
+        tables.extend(shared.map(|read| ("shared_agent".to_owned(), SHARED_NAME, read)));
         // Of two tables with one secret or name, the one that has just taken it is invalid.
         let is_new = |client: &DeclaredClient| {
             !before.iter().any(|it| it.name == client.name && it.secret == client.secret)
@@ -156,7 +193,7 @@ impl File {
             let tables = [&self.agents, &self.operators].into_iter().filter_map(|it| it.get(name));
             tables.filter_map(|it| it.get("allow")?.as_array()).any(Vec::is_empty)
         };
-        for (table, name, read) in tables {
+        for (place, name, read) in tables {
             let checked = read.and_then(|client| match is_contested(&client) {
                 true => Err(SAME_SECRET.to_owned()),
                 false => Ok(check_client(&client, declaration).map(|()| client)?),
@@ -169,7 +206,7 @@ impl File {
                     let kept = kept
                         .filter(|it| !is_emptied(name) && check_client(it, declaration).is_ok());
                     let note = kept.map_or("", |_| " (its last valid contents stay in force)");
-                    invalid.push(format!("[{table}.{name}]: {why}{note}"));
+                    invalid.push(format!("{place}: {why}{note}"));
                     declaration.clients.extend(kept.cloned());
                 }
             }
@@ -177,6 +214,11 @@ impl File {
         declaration.clients.sort_by(|one, other| one.name.cmp(&other.name));
         invalid
     }
+}
+
+fn shared_client(line: &str, of_members: &DeclaredSecret) -> Result<DeclaredClient, String> {
+    let (agent, secret) = (SharedAgent::read(line)?, of_members.for_shared_agent());
+    Ok(DeclaredClient::new(SHARED_NAME, DeclaredSecret::new(&secret)?, agent.allow.join(" ")))
 }
 
 fn peers(typed: &[String]) -> Result<Vec<String>, String> {
@@ -242,7 +284,7 @@ fn rule_text(key: &str, value: &Value) -> Result<String, String> {
 fn tube_rules(typed: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, String> {
     let mut rules = BTreeMap::new();
     for (key, value) in typed {
-        if ["form", "recover"].contains(&key.as_str()) {
+        if ["form", "recover", "shared_agent"].contains(&key.as_str()) {
             return Err(format!("`{key}` belongs at the top of the file, above all tables"));
         }
         let text = rule_text(key, value)?;

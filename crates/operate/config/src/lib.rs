@@ -4,7 +4,7 @@
 //! `settings` declares every setting, with the macro in `key`. `layer` merges the
 //! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
 //! and `word` read and write single values. `member_flags` has the flags for a new member's file, and
-//! `declaration` reads the file of `beanpole member`. `checked` refuses invalid settings, `new_member` does so before a
+//! `declaration` reads the file of `beanpole member`. Both can have a `shared_agent`. `checked` refuses invalid settings, `new_member` does so before a
 //! member has its files, and `warnings` finds doubtful ones. `default_dir` is for a server that is given no directory.
 
 mod checked;
@@ -23,6 +23,7 @@ mod number;
 mod path;
 mod review;
 mod settings;
+mod shared_agent;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -37,7 +38,7 @@ pub use beanpole_server::address::{read_dialled, read_listened};
 pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
 pub use checked::Config;
 use checked::{address, check_port, metrics_address};
-pub use declaration::read_declaration;
+pub use declaration::{DeclaredSharedAgent, read_declaration, read_shared_agent};
 pub use default_dir::{default_data_dir, default_data_dirs};
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
@@ -49,6 +50,7 @@ pub use number::{NumberError, read_size};
 pub use path::{PathError, path_parser, read_path};
 pub use review::{Review, review_declaration};
 pub use settings::{ClusterSettings, LogFormat, Settings, StatsFormat};
+pub use shared_agent::SharedAgent;
 pub use tls::tls_of_agent;
 pub use word::shell_word;
 

@@ -83,6 +83,14 @@ impl MemberAddress {
         self.with_port(&self.host, MEMBER_PORT_OFFSET)
     }
 
+    /// The name of the token of this host's shared agent.
+    pub(crate) fn shared_agent_name(&self) -> String {
+        const USUAL_PORT: &str = ":11390";
+        let member = self.member();
+        let host = member.strip_suffix(USUAL_PORT).unwrap_or(&member);
+        format!("shared.{}", host.replace(['[', ']'], "").replace(':', "_"))
+    }
+
     /// Whether it resolves to an IP address of this machine. That takes a DNS lookup.
     pub fn is_local(&self) -> bool {
         UdpSocket::bind((self.host.as_str(), 0)).is_ok()

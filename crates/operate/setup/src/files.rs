@@ -81,6 +81,28 @@ impl Directory {
     }
 }
 
+/// Reads the file `name` of a state directory; `None` if it is missing.
+///
+/// # Errors
+///
+/// It cannot be read.
+pub fn read_state(dir: &Path, name: &str) -> Result<Option<String>, SetupError> {
+    Directory(dir.to_owned()).find(name)
+}
+
+/// Makes `line` the contents of that file, for the directory's owner. A repetition writes nothing.
+///
+/// # Errors
+///
+/// It cannot be written.
+pub fn write_state(dir: &Path, name: &str, line: &str) -> Result<(), SetupError> {
+    let (dir, text) = (Directory(dir.to_owned()), format!("{line}\n"));
+    match dir.find(name) {
+        Ok(Some(saved)) if saved == text => Ok(()),
+        _ => dir.write(name, &text),
+    }
+}
+
 pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
     found(read_small_file(path, FILE_BYTES_MAX).and_then(|file| text_of(&file.bytes)), path)
 }

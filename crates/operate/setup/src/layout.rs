@@ -103,6 +103,20 @@ impl Service {
         }
     }
 
+    /// Stops it, also for later boots.
+    ///
+    /// # Errors
+    ///
+    /// systemd fails.
+    pub fn disable(self) -> Result<(), SetupError> {
+        self.control("disable").and_then(|()| self.control("stop"))
+    }
+
+    /// Whether it starts at each boot.
+    pub fn is_enabled(self) -> bool {
+        self.is("is-enabled")
+    }
+
     /// Whether its process is running.
     pub fn is_active(self) -> bool {
         self.is("is-active")
@@ -114,7 +128,7 @@ impl Service {
             Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
         let units = ["beanstalkd.socket", "beanstalkd", Self::REPLACEMENT.0].map(Self);
         // The init script of a removed package counts as enabled, but has no unit.
-        let will_start = |it: &Self| it.is("is-enabled") && it.is("cat") && !it.is_active();
+        let will_start = |it: &Self| it.is_enabled() && it.is("cat") && !it.is_active();
         let found = units.into_iter().chain(single).filter(will_start);
         Some(Vec::from_iter(found.map(|it| it.0)).join(" ")).filter(|it| !it.is_empty())
     }
@@ -316,7 +330,7 @@ impl Layout {
         }
         // With both units enabled, they would compete for the directory at each boot.
         let is_replacement = !Self::has_credentials(&self.data_dir)
-            && Service::REPLACEMENT.is("is-enabled")
+            && Service::REPLACEMENT.is_enabled()
             && !Service::REPLACEMENT.is_active();
         match is_replacement {
             true => Service::REPLACEMENT.enable_and_restart(),

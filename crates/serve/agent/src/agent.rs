@@ -1,17 +1,20 @@
 //! What the connections of one agent share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::abandoned::AbandonedPuts;
 use super::figures::Libraries;
+use super::peer::Peer;
 use super::refusal_log::RefusalLog;
 use super::thaws::Thaws;
 use beanpole_client::Client;
 use beanpole_system::memory::{Transit, available_bytes};
 use beanpole_system::receipts::Resets;
+use beanpole_system::throttle::Throttle;
 
 /// A connection of at most this age is probably a web request's, which a stop lets finish. A worker gets as long to
 /// dispatch after its last job.
@@ -28,8 +31,12 @@ pub(super) struct Agent {
     pub(super) transit: Arc<Transit>,
     pub(super) abandoned: AbandonedPuts,
     pub(super) refusal_log: RefusalLog,
+    /// Limits the log lines about clients that are not admitted.
+    strangers: Throttle,
     pub(super) thaws: Thaws,
     pub(super) phase: watch::Sender<Phase>,
+    /// The drain is over, so a floating address can move.
+    pub(super) is_ending: AtomicBool,
     /// The connections that hold jobs, or may be about to get one.
     pub(super) holders: Census,
     /// The connections that should not be closed yet. All count until they have noticed the drain.
@@ -63,10 +70,19 @@ impl Agent {
             transit: Transit::new(Some(Arc::new(available_bytes)), RESERVED_BYTES),
             abandoned: AbandonedPuts::default(),
             refusal_log: RefusalLog::default(),
+            strangers: Throttle::default(),
             thaws: Thaws::default(),
             phase: watch::Sender::new(Phase::Serving),
+            is_ending: AtomicBool::new(false),
             holders: Census::default(),
             unfinished: Census::default(),
+        }
+    }
+
+    /// Logs that a shared agent closes the connection of `peer` without a reply.
+    pub(super) fn note_stranger(&self, peer: Peer) {
+        if let Some(suppressed) = self.strangers.due() {
+            tracing::warn!(target: "beanpole", %peer, suppressed, "refused a client outside the networks of the shared agent: to admit it, add it to from=");
         }
     }
 }

@@ -8,15 +8,14 @@ use std::time::Duration;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::{Command, CommandDecoder, Request};
 use bytes::{Bytes, BytesMut};
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::account::Account;
-use super::agent::{Agent, Mark, Phase, SHORT_CONNECTION_MAX};
+use super::agent::{Agent, Phase};
+use super::arrival::Arrival;
 use super::buffers::Buffers;
 use super::holdings::{CANCEL_MAX, Holdings, watch_host};
 use super::library::Library;
-use super::peer::Peer;
 use super::replies::{Replies, Source, reserves};
 use beanpole_client::{ClientError, Session};
 use beanpole_system::clock::since_boot;
@@ -56,31 +55,6 @@ pub(super) enum End {
     /// The session has ended. The library has to connect again.
     #[error(transparent)]
     Session(#[from] ClientError),
-}
-
-/// A connection that has just been accepted.
-pub(super) struct Arrival {
-    peer: Peer,
-    at: Duration,
-    unfinished: Mark,
-    phase: watch::Receiver<Phase>,
-}
-
-impl Arrival {
-    pub(super) fn new(agent: &Agent, peer: Peer) -> Self {
-        let mut unfinished = Mark::default();
-        agent.unfinished.set(&mut unfinished, true);
-        Self { peer, at: since_boot(), unfinished, phase: agent.phase.subscribe() }
-    }
-
-    /// Completes when a connection that has sent nothing must be closed.
-    async fn until_stopped(&mut self) {
-        drop(self.phase.wait_for(|it| *it != Phase::Serving).await);
-        let left = (self.at + SHORT_CONNECTION_MAX).saturating_sub(since_boot());
-        drop(timeout(left, self.phase.wait_for(|it| *it == Phase::Stopping)).await);
-        self.unfinished = Mark::default();
-        drop(self.phase.wait_for(|it| *it == Phase::Stopping).await);
-    }
 }
 
 /// Serves a library until it leaves, its session ends, or the agent stops. Accepted commands are answered
@@ -148,6 +122,9 @@ async fn open<'a>(
         first = Library::greet(socket, Buffers::new(&agent.transit)) => first?.ok_or(End::Left)?,
         () = arrival.until_stopped() => return Err(End::Stopped),
     };
+    if arrival.turn_away(socket, &library.bytes, agent).await? {
+        return Err(End::Left);
+    }
     let session = library.read_until(None, agent.client.proxy_session()).await??;
     if let Some(address) = socket.peer_address() {
         session.set_peer(address);

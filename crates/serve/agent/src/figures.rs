@@ -48,8 +48,7 @@ impl Figures {
 
     fn read(&self) -> (&'static str, Vec<Family>) {
         let carried = self.client.members();
-        let is_any_reached = carried.iter().any(|(_, sessions)| sessions.is_some());
-        let phase = if is_any_reached { PHASE_SERVING } else { PHASE_NO_MEMBER };
+        let phase = if self.client.is_served() { PHASE_SERVING } else { PHASE_NO_MEMBER };
         let by_member = || carried.iter().cloned();
         let reached = by_member().map(|(member, sessions)| (member, sessions.is_some()));
         let sessions =

@@ -6,11 +6,13 @@
 //!
 //! `listener` accepts connections and leads through the phases of a stop. `connection` serves one of them through its
 //! `library`, and keeps its unanswered commands in `replies`. `holdings` follows its jobs, for a drain and for `overrun`.
-//! `buffers` limits its memory. `refusals` explains the replies that libraries hide, and `figures` are for the metrics port.
+//! `buffers` limits its memory. `refusals` explains the replies that libraries hide, `figures` are for the metrics port,
+//! and `probe` answers balancers.
 
 mod abandoned;
 mod account;
 mod agent;
+mod arrival;
 mod buffers;
 mod connection;
 mod figures;
@@ -18,10 +20,11 @@ mod holdings;
 mod library;
 mod listener;
 mod peer;
+mod probe;
 mod refusal_log;
 mod refusals;
 mod replies;
 mod thaws;
 
 pub use figures::{Figures, Libraries};
-pub use listener::serve;
+pub use listener::{Admission, serve};

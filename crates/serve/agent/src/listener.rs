@@ -1,6 +1,7 @@
 //! Accepts the connections of client libraries until the agent has drained or is stopped.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::agent::{Agent, Phase, SHORT_CONNECTION_MAX};
-use super::connection::{self, Arrival, End};
+use super::arrival::Arrival;
+use super::connection::{self, End};
 use super::figures::Libraries;
 use super::peer::Peer;
 use beanpole_client::Client;
@@ -35,23 +37,34 @@ const DRAIN_MIN: Duration = Duration::from_millis(100);
 /// How often a drain logs that it is still waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How long a shared agent still accepts connections after its drain. keepalived probes it once a second, and then has to
+/// move the address.
+const HANDOVER: Duration = Duration::from_secs(2);
+
+/// Whether a shared agent serves the client with this address.
+pub type Admission = Box<dyn Fn(IpAddr) -> bool + Send + Sync>;
+
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
 /// It also stops after a drain, which begins when `drain` completes with its time limit, if it has one.
 ///
 /// A draining agent hands out no jobs, and serves all other commands until no worker holds a job. Then it accepts no more
-/// connections, and gives the newest a moment to finish.
+/// connections, and gives the newest a moment to finish. An agent with an `admission` is shared: its clients can go to others.
 pub fn serve<'a>(
     listener: Listener,
+    admission: Option<Admission>,
     client: Client,
     libraries: Arc<Libraries>,
     drain: BoxFuture<'a, Option<Duration>>,
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, ()> {
+    if admission.is_some() {
+        client.dismiss_in_outages();
+    }
     let (agent, slots) =
         (Arc::new(Agent::new(client, libraries)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     Box::pin(async move {
-        let port = Port { agent, slots };
+        let port = Port { agent, slots, admission };
         tokio::select! {
             biased;
             () = stop => {}
@@ -76,6 +89,7 @@ async fn follow_memory(transit: &Arc<Transit>) -> Infallible {
 struct Port {
     agent: Arc<Agent>,
     slots: Arc<Semaphore>,
+    admission: Option<Admission>,
 }
 
 impl Port {
@@ -101,6 +115,10 @@ impl Port {
                 ": no member answers, so no job can be finished"
             };
             tracing::info!(target: "beanpole", workers, seconds_left = left().map(|it| it.as_secs()), "still draining{cause}");
+        }
+        self.agent.is_ending.store(true, Ordering::Relaxed);
+        if self.admission.is_some() {
+            self.accept_until(&listener, sleep(HANDOVER)).await;
         }
         // New connections wait for the next process if a supervisor keeps the socket, and are refused otherwise.
         drop(listener);
@@ -133,9 +151,15 @@ impl Port {
             match listener.accept().await {
                 Ok((socket, address)) => {
                     let peer = Peer::of(&socket, address);
+                    let is_admitted = self.admission.as_ref().is_none_or(|it| it(address.ip()));
+                    // keepalived probes from this host, which need not be in the networks.
+                    if !is_admitted && !address.ip().to_canonical().is_loopback() {
+                        self.agent.note_stranger(peer);
+                        continue;
+                    }
                     tracing::debug!(%peer, "connected");
                     let (agent, arrival) =
-                        (Arc::clone(&self.agent), Arrival::new(&self.agent, peer));
+                        (Arc::clone(&self.agent), Arrival::new(&self.agent, peer, is_admitted));
                     agent.libraries.accepted.fetch_add(1, Ordering::Relaxed);
                     task::spawn(async move {
                         serve_one(socket, peer, &agent, arrival).await;

@@ -85,9 +85,7 @@ fn missing_permission(command: &Command, used: &TubeName) -> Option<String> {
         Command::Kick(_) => ("manage", used.as_str()),
         Command::PauseTube { tube, .. } => ("manage", tube.as_str()),
         Command::StatsTube(tube) => ("look", tube.as_str()),
-        Command::Stats | Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => {
-            ("look", used.as_str())
-        }
+        Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => ("look", used.as_str()),
         _ => return None,
     };
     Some(format!("{permission}={tube}"))

@@ -83,6 +83,22 @@ impl Client {
         self.0.members.has_answering()
     }
 
+    /// Whether all members that answer refuse puts, while another one is running and might accept them.
+    #[must_use]
+    pub fn may_refuse_needlessly(&self) -> bool {
+        let mut trunks = self.0.members.roster.lock().trunks.clone();
+        trunks.retain(|it| !it.is_silent());
+        let is_reached = |id| trunks.iter().any(|it| it.id == id);
+        trunks.iter().all(|it| it.refuses_puts())
+            && self.0.members.view.borrow().members.iter().any(|it| it.is_up && !is_reached(it.id))
+    }
+
+    /// For a proxy whose users can go to another one: while it [fails fast](Self::is_failing_fast), it ends the waiting
+    /// sessions that hold no job, instead of keeping them for [`Options::patience`].
+    pub fn dismiss_in_outages(&self) {
+        self.0.members.outage.dismisses.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Whether an outage has reached the limit that [`Self::for_proxy`] has set.
     #[must_use]
     pub fn is_failing_fast(&self) -> bool {

@@ -379,7 +379,8 @@ impl Members {
     /// Counts a round for all detached sessions. Removes those that have ended, and returns those that must
     /// wait no longer.
     fn expired(&self, is_denied: bool) -> Vec<Arc<SharedSession>> {
-        let rounds_max = if is_denied { 0 } else { self.options.patience.as_secs() };
+        let is_impatient = is_denied || self.outage.is_dismissing();
+        let rounds_max = if is_impatient { 0 } else { self.options.patience.as_secs() };
         // Not under the lock: it must be free when that of a session is taken.
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());

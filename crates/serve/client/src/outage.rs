@@ -1,6 +1,7 @@
 //! Measures for how long no member has served, and makes a proxy fail fast once that is too long.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_system::clock::since_boot;
@@ -15,11 +16,16 @@ const FAILOVER_MAX: Duration = Duration::from_millis(1500);
 impl Outage {
     /// A client begins without service.
     pub(super) fn new(fail_after: Option<Duration>) -> Arc<Self> {
-        Arc::new(Self { fail_after, service: watch::Sender::new(Service::LostAt(since_boot())) })
+        let service = watch::Sender::new(Service::LostAt(since_boot()));
+        Arc::new(Self { fail_after, dismisses: AtomicBool::new(false), service })
     }
 
     pub(super) fn is_failing(&self) -> bool {
         self.fail_after.is_some() && *self.service.borrow() == Service::Failing
+    }
+
+    pub(super) fn is_dismissing(&self) -> bool {
+        self.dismisses.load(Ordering::Relaxed) && self.is_failing()
     }
 
     /// Whether sessions stay away from the connections that are left, which are all silent.

@@ -58,6 +58,8 @@ pub(super) struct Members {
 #[derive(Debug)]
 pub(super) struct Outage {
     pub(super) fail_after: Option<Duration>,
+    /// See [`Client::dismiss_in_outages`](crate::Client::dismiss_in_outages).
+    pub(super) dismisses: AtomicBool,
     pub(super) service: watch::Sender<Service>,
 }
 

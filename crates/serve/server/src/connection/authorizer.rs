@@ -98,11 +98,12 @@ impl Need {
             Command::StatsTube(tube) => {
                 (&[Right::Put, Right::Work, Right::Look][..], Place::Tube(tube.clone()))
             }
-            Command::Stats => (&[Right::Look][..], Place::Any),
             Command::Kick(_) => (&[Right::Manage][..], Place::Used),
             Command::KickJob(id) => (&[Right::Manage][..], Place::Job(*id)),
             Command::PauseTube { tube, .. } => (&[Right::Manage][..], Place::Tube(tube.clone())),
-            Command::Ignore(_)
+            // Health checks send `stats`, which names no tube and no job.
+            Command::Stats
+            | Command::Ignore(_)
             | Command::ListTubes
             | Command::ListTubeUsed
             | Command::ListTubesWatched

@@ -1,0 +1,160 @@
+//! Sets up the shared agent of a member's host. It is an ordinary agent, whose state directory also has its line.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::commands::connection::block_on;
+use crate::commands::exit::say_now;
+use beanpole_config::{DeclaredSharedAgent, SharedAgent, read_shared_agent, shell_word};
+use beanpole_setup::{
+    DeclaredAccess, Layout, MemberAddress, Profile, Service, SetupError, admit_shared_agent,
+    read_state, state_dir, write_state,
+};
+
+/// The files beside the profile: the line, and for a declared agent, its peers and its secret.
+const LINE: &str = "shared";
+const PEERS: &str = "declared-peers";
+const SECRET: &str = "declared-secret";
+
+/// A declaration counts when two reads agree, because a file that is being written can be valid without its last lines.
+const READ_PAUSE: Duration = Duration::from_millis(500);
+const READS_MAX: u32 = 120;
+
+/// The agent's state directory, and who runs its process.
+pub(in crate::commands) struct SharedHost {
+    pub(super) dir: PathBuf,
+    pub(super) is_service: bool,
+}
+
+impl SharedHost {
+    /// The place for the agent of the member with this layout.
+    pub(in crate::commands) fn beside(layout: &Layout) -> Result<Self, SetupError> {
+        let is_service = layout.is_service;
+        let dir = if is_service { Some(Service::AGENT.dir()) } else { state_dir("agent") };
+        let homeless = "there is no home directory for the shared agent: set XDG_STATE_HOME";
+        let host = Self { dir: dir.ok_or(SetupError::Invalid(homeless.to_owned()))?, is_service };
+        host.require_no_other_agent().map(|()| host)
+    }
+
+    /// Lets the running member invite the agent, and starts that.
+    pub(in crate::commands) fn start_created(
+        &self,
+        member: (&Layout, &MemberAddress),
+        agent: &SharedAgent,
+    ) -> Result<(), SetupError> {
+        // First, so that a repetition does not take the profile for another agent's.
+        if self.saved().ok().flatten().is_none() {
+            write_state(&self.dir, LINE, &agent.to_string())?;
+        }
+        let name = block_on(admit_shared_agent(member, &agent.allow, &self.dir))?;
+        let has_moved = self.save(agent)?;
+        if self.is_service && (has_moved || !Service::AGENT.is_active()) {
+            Service::AGENT.start(&self.dir)?;
+        }
+        let (listen, networks) = (&agent.listen, agent.networks());
+        let runner = match self.is_service {
+            true => "It runs as the systemd unit beanpole-agent.".to_owned(),
+            false => format!(
+                "Let your supervisor start or restart it: `beanpole agent --state-dir {}`",
+                shell_word(&self.dir)
+            ),
+        };
+        say_now(&format!("The shared agent {name} serves {networks} at {listen}. {runner}"));
+        Ok(())
+    }
+
+    /// Makes the unit follow a declaration. It reads that again at the end, because systemd reports no change meanwhile.
+    pub(super) fn follow(&self, declaration: &Path) -> Result<(), SetupError> {
+        let (mut last, mut applied) = (None, None);
+        for _ in 0..READS_MAX {
+            let read = read_shared_agent(declaration).map_err(SetupError::Invalid)?;
+            if applied.as_ref() == Some(&read) {
+                return Ok(());
+            }
+            if last.replace(read.clone()).as_ref() == Some(&read) {
+                self.apply(read.as_ref())?;
+                applied = Some(read);
+            } else {
+                std::thread::sleep(READ_PAUSE);
+            }
+        }
+        Err(SetupError::Refused(format!("{} keeps changing", declaration.display())))
+    }
+
+    /// Saves what an agent needs of a declaration, whose other secrets it must not have. Returns whether its port is new.
+    pub(super) fn declare(&self, declared: &DeclaredSharedAgent) -> Result<bool, SetupError> {
+        self.require_no_other_agent()?;
+        write_state(&self.dir, PEERS, &declared.peers.join("\n"))?;
+        write_state(&self.dir, SECRET, &declared.secret)?;
+        self.save(&declared.agent)
+    }
+
+    /// The line of the shared agent in this directory, if it has one.
+    pub(super) fn saved(&self) -> Result<Option<SharedAgent>, SetupError> {
+        let invalid =
+            |why| SetupError::Invalid(format!("{}: {why}", self.dir.join(LINE).display()));
+        read_state(&self.dir, LINE)?
+            .map(|line| SharedAgent::read(&line).map_err(invalid))
+            .transpose()
+    }
+
+    /// How the agent in this directory joins, if a declaration has set it up.
+    pub(super) fn declared_access(&self) -> Result<Option<DeclaredAccess>, SetupError> {
+        let Some(peers) = read_state(&self.dir, PEERS)? else { return Ok(None) };
+        let peers = peers.lines().map(str::to_owned).collect();
+        DeclaredAccess::new(peers, self.dir.join(SECRET)).map(Some)
+    }
+
+    /// A unit that is merely stopped stays so, because an operator may have moved a floating address away.
+    fn apply(&self, declared: Option<&DeclaredSharedAgent>) -> Result<(), SetupError> {
+        match declared {
+            Some(declared) if self.declare(declared)? || !Service::AGENT.is_enabled() => {
+                Service::AGENT.start(&self.dir)
+            }
+            None if self.dir.join(PEERS).exists() => {
+                Service::AGENT.disable()?;
+                self.clear()
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the agent has to be restarted for it.
+    fn save(&self, agent: &SharedAgent) -> Result<bool, SetupError> {
+        let before = self.saved().ok().flatten();
+        write_state(&self.dir, LINE, &agent.to_string())?;
+        Ok(!before.is_some_and(|it| it.has_port_of(agent)))
+    }
+
+    fn clear(&self) -> Result<(), SetupError> {
+        let remove =
+            || self.dir.read_dir()?.try_for_each(|entry| std::fs::remove_file(entry?.path()));
+        match remove() {
+            Err(source) if source.kind() != ErrorKind::NotFound => {
+                Err(SetupError::File { what: "empty", path: self.dir.clone(), source })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// That agent's applications would lose their address and their permissions.
+    fn require_no_other_agent(&self) -> Result<(), SetupError> {
+        let has_agent =
+            Profile::exists(&self.dir) || self.is_service && Service::AGENT.is_enabled();
+        if !has_agent || self.dir.join(LINE).exists() {
+            return Ok(());
+        }
+        let step = match self.is_service {
+            true => {
+                "run `systemctl disable --now beanpole-agent`, remove its address and members from /etc/beanpole/agent.env,"
+            }
+            false => "stop it,",
+        };
+        Err(SetupError::Refused(format!(
+            "this host already has an agent, which the shared agent would replace. To allow that, {step} and delete the \
+             files in {}/",
+            self.dir.display()
+        )))
+    }
+}
