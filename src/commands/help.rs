@@ -108,6 +108,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("point", &["queue-4"]),
     ("recover", &["--from /var/lib/beanpole --to /var/lib/beanpole.new"]),
     ("pages", &["."]),
+    ("adopt", &["/data 10001 10001"]),
 ];
 
 /// A word must be at least this similar to a command, from 0 to 1.

@@ -6,6 +6,7 @@
 use std::ffi::OsString;
 use std::io::stdout;
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::Args;
 
@@ -13,7 +14,7 @@ use super::connection::{ClientCertificate, HEADING, LocalArguments, RemoteArgume
 use super::exit::{EXIT_DATA_DIR, Step, data_dir_status, end, failed, keep_files_private};
 use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{JOB_SIZE_MAX_LIMIT, path_parser};
-use beanpole_migration::import::Order;
+use beanpole_migration::import::{ImportError, Order};
 use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
 
@@ -109,10 +110,15 @@ impl Arguments {
             allows_duplicates: self.allow_duplicates,
             job_size_max: JOB_SIZE_MAX_LIMIT,
         };
-        order.run(&mut stdout().lock()).map_err(|error| match error.is_about_the_directory() {
-            true => end(EXIT_DATA_DIR, Chain(&error)),
-            false => failed(Chain(&error)),
-        })?;
+        order.run(&mut stdout().lock()).map_err(|error| import_failed(&error))?;
         host.iter().try_for_each(HostLock::give_queue_to_owner).map_err(failed)
+    }
+}
+
+/// Prints why an import has failed, and returns the status.
+pub(super) fn import_failed(error: &ImportError) -> ExitCode {
+    match error.is_about_the_directory() {
+        true => end(EXIT_DATA_DIR, Chain(error)),
+        false => failed(Chain(error)),
     }
 }

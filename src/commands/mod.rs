@@ -24,6 +24,7 @@ mod following;
 mod health;
 mod help;
 mod hints;
+mod image;
 mod import;
 mod interrupt;
 mod join;
@@ -88,6 +89,8 @@ enum Command {
     Demo(demo::Arguments),
     #[command(hide = true)]
     Pages(pages::Arguments),
+    #[command(hide = true)]
+    Adopt(image::adopt::Arguments),
 }
 
 /// Runs the command line of this process.
@@ -107,7 +110,8 @@ fn documented() -> clap::Command {
 
 fn invoke() -> Step {
     let bug = planted::choose(std::env::var_os(planted::VARIABLE).as_deref()).map_err(usage)?;
-    let words = order::in_order(std::env::args_os().skip(1).collect(), &Command::tree());
+    let words = image::without_program(std::env::args_os().skip(1).collect())?;
+    let words = order::in_order(words, &Command::tree());
     // The body of a job must stay as it is, whatever it looks like.
     if words.first().is_none_or(|command| command != "tube") {
         hide_secret_arguments().map_err(|error| {
@@ -172,6 +176,7 @@ impl Command {
             Self::Bench(it) => it.run(),
             Self::Demo(it) => it.run(),
             Self::Pages(it) => it.run(documented()),
+            Self::Adopt(it) => it.run(),
         }
     }
 }

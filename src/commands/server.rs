@@ -18,7 +18,7 @@ use super::error::UsageError;
 use super::exit::{
     EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, data_dir_status, end, failed, print, say, usage,
 };
-use super::{demo, help};
+use super::{demo, help, image};
 use crate::server::{self, Reexec, RunError};
 use crate::{activation, logging};
 use beanpole_config::{
@@ -157,6 +157,7 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     loaded.warnings.extend(arguments.warning().map(str::to_owned));
     super::reread::watch(&mut loaded.config, arguments.config.as_ref(), &arguments.settings);
     if arguments.check_config {
+        image::locate(&mut loaded.config);
         return check_config(&loaded);
     }
     if let Some(dir) =
@@ -165,6 +166,8 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         let why = "was being replaced when `restore`, `cluster recover` or `join` was interrupted: repeat that command";
         return Err(end(EXIT_DATA_DIR, format!("{} {why}", dir.display())));
     }
+    let is_named = arguments.settings.data_dir.is_some() || arguments.config.is_some();
+    image::prepare(&mut loaded.config, is_named)?;
     if loaded.config.user.is_none() && stands_in_for_unit(arguments, &loaded.config) {
         loaded.warnings.push(format!(
             "running as the user {UNIT_USER}, so that the systemd unit can still open the files"
@@ -241,17 +244,22 @@ fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
 pub(super) fn server_failed(error: &RunError) -> ExitCode {
     let status = exit_status(error);
     let fix = match status == EXIT_DATA_DIR && is_denied(error) {
-        true => {
-            ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R USER: DIR`"
-        }
+        true => format!(". All files in the data directory must belong to the server's user. {}", ownership_advice()),
         false if is_damage(error) => {
             ". Keep this data directory. Replace a member while the others have a quorum. Otherwise, salvage the jobs \
-             with `beanpole recover --from DIR --to NEW`, which also finds those that a backup lacks. See docs/DAMAGE.md"
+             with `beanpole recover --from DIR --to NEW`, which also finds those that a backup lacks. See docs/DAMAGE.md".to_owned()
         }
-        false => "",
+        false => String::new(),
     };
     tracing::error!(target: "beanpole", "{}{fix}", Chain(error));
     ExitCode::from(status)
+}
+
+fn ownership_advice() -> String {
+    match image::is_in_image() {
+        true => image::adoption_advice("DIR".as_ref(), ""),
+        false => "If root has run a server there, fix that with `chown -R USER: DIR`".to_owned(),
+    }
 }
 
 fn is_denied(error: &(dyn Error + 'static)) -> bool {

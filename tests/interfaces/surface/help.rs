@@ -3,7 +3,7 @@
 use super::{Surface, run};
 
 /// The commands that the help does not list.
-const HIDDEN_COMMANDS: [&str; 1] = ["pages"];
+const HIDDEN_COMMANDS: [&str; 2] = ["adopt", "pages"];
 
 /// Flags that a release listed in its help, and that are still accepted.
 const HIDDEN_FLAGS: [&str; 1] = ["tube set --inherit"];

@@ -1,0 +1,131 @@
+//! What the server does only in the container image, so that it can replace an image of beanstalkd.
+//!
+//! Such a container brings a command and a volume. The volume usually belongs to root, and its binlog has mode 0400. The
+//! image has neither root's privileges nor a shell, so a refusal names a command of the container engine that runs
+//! [`adopt`] once as root. A server never begins an empty queue without a word while a volume has a binlog.
+
+pub(super) mod adopt;
+mod volume;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{User, getegid, geteuid};
+
+use self::volume::{Volume, mount_points};
+use super::exit::{EXIT_DATA_DIR, Step, end, usage};
+use beanpole_config::Config;
+use beanpole_system::shell::word;
+
+/// `packaging/image` sets it. The prefix `BEANPOLE_` is for settings.
+const VARIABLE: &str = "IN_BEANPOLE_IMAGE";
+
+/// The image's own volume.
+const DEFAULT_DIR: &str = "/var/lib/beanpole";
+
+pub(super) fn is_in_image() -> bool {
+    std::env::var_os(VARIABLE).is_some()
+}
+
+/// Removes the program's name from a container's command. Images without an entry point need it there.
+pub(super) fn without_program(mut words: Vec<OsString>) -> Step<Vec<OsString>> {
+    let first =
+        words.first().filter(|it| is_in_image() && !it.as_encoded_bytes().starts_with(b"-"));
+    match first.and_then(|it| Path::new(it).file_name()?.to_str()) {
+        Some("beanstalkd" | "beanpole") => Ok(words.split_off(1)),
+        Some("sh" | "ash" | "bash") => Err(usage(
+            "this image has no shell: pass beanstalkd's flags directly, as in `command: beanstalkd -p 11300 -b /data`",
+        )),
+        _ => Ok(words),
+    }
+}
+
+/// Points `config` at the directory that has the jobs, and changes nothing on disk.
+pub(super) fn locate(config: &mut Config) {
+    if let Some(volume) = volume_of(config) {
+        config.server.data_dir = Some(volume.data_dir());
+    }
+}
+
+/// Like [`locate`], but imports a binlog at the first start. `is_named` says that a flag or a file has chosen the directory.
+pub(super) fn prepare(config: &mut Config, is_named: bool) -> Step {
+    let Some(volume) = volume_of(config) else { return Ok(()) };
+    if !is_named && !volume.has_queue() && !volume.has_binlog() {
+        refuse_unnamed_binlog(&volume)?;
+    }
+    // An unknown user is reported by the server.
+    let user = config.user.as_ref().and_then(|name| User::from_name(name).ok()?);
+    match user {
+        Some(user) if geteuid().is_root() => volume.adopt(user.uid, user.gid, false)?,
+        // The purpose of -u is to give up root, which this process never had.
+        Some(_) => config.user = None,
+        None => {}
+    }
+    if !volume.is_usable() {
+        return Err(end(EXIT_DATA_DIR, why_unusable(&volume)));
+    }
+    volume.import(false)?;
+    if volume.has_later_binlog() {
+        return Err(end(EXIT_DATA_DIR, about_two_queues(&volume)));
+    }
+    locate(config);
+    Ok(())
+}
+
+/// Tells the user to run [`adopt`] on `dir`, for the user of this process.
+pub(super) fn adoption_advice(dir: &Path, flags: &str) -> String {
+    let words = format!("adopt {} {} {}{flags}", word(dir.display()), geteuid(), getegid());
+    format!(
+        "Run `docker compose run --rm --user 0 --entrypoint beanpole SERVICE {words}` once, and start again. Without \
+         Compose, run `docker run --rm --user 0 --volumes-from CONTAINER IMAGE {words}`"
+    )
+}
+
+/// `None` outside of the image, and for a member or a server without a data directory.
+fn volume_of(config: &Config) -> Option<Volume> {
+    let applies = is_in_image() && config.server.cluster.is_none();
+    config.server.data_dir.clone().filter(|_| applies).map(Volume::at)
+}
+
+/// The old image may have had `-b` in its own command. Its binlog may also be stale, so it is not imported on a guess.
+fn refuse_unnamed_binlog(own: &Volume) -> Step {
+    let mut others = mount_points().into_iter().filter(|it| it != own.path());
+    let Some(found) = others.find_map(Volume::with_possible_binlog) else { return Ok(()) };
+    let verb = if found.has_binlog() { "has" } else { "cannot be read, and may have" };
+    let (old, new) = (word(found.path().display()), word(own.path().display()));
+    let text = format!(
+        "{old} {verb} a binlog of beanstalkd, but the command does not name it, so the queue would be empty. To keep \
+         its jobs, add `-b {old}` to the container's command. To leave them behind, add `-b {new}`"
+    );
+    Err(end(EXIT_DATA_DIR, text))
+}
+
+fn why_unusable(volume: &Volume) -> String {
+    let dir = volume.path();
+    let absolute = std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir));
+    if dir.try_exists().is_ok_and(|exists| !exists)
+        && !mount_points().iter().any(|it| absolute.starts_with(it))
+    {
+        return format!(
+            "cannot store jobs in {0}, because no volume is mounted there. Mount one at {0}. If the old image had an \
+             anonymous volume there, mount that one, because it has the jobs",
+            dir.display()
+        );
+    }
+    format!(
+        "cannot use {}, because it belongs to another user than uid {}. {}",
+        dir.display(),
+        geteuid(),
+        adoption_advice(dir, "")
+    )
+}
+
+fn about_two_queues(volume: &Volume) -> String {
+    let (old, new) = (word(volume.path().display()), word(volume.data_dir().display()));
+    format!(
+        "{new} has a queue, but beanstalkd has since used {old}, and those jobs were not imported. {}. To add \
+         beanstalkd's jobs to the running server, then run \
+         `docker compose exec --user 0 --env BEANPOLE_DATA_DIR={new} SERVICE beanpole import --from {old} --to`",
+        adoption_advice(volume.path(), " --keep-queue")
+    )
+}
