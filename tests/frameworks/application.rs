@@ -38,6 +38,8 @@ impl Framework {
                     "config/packages/messenger.yaml",
                     &snippet_with_port("# config/packages/messenger.yaml", port),
                 );
+                let factory = "src/Messenger/PatientTransportFactory.php";
+                write(factory, &format!("<?php {}", snippet(&format!("// {factory}"))));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Laravel's long-lived processes continue in their tube after an outage or a lost connection.
+//! Long-lived processes continue in their tube after an outage or a lost connection.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -18,13 +18,18 @@ use crate::support::{
 /// In `default`, a client that forgets its tube would go unnoticed.
 const TUBE: &str = "mail";
 
-/// A cluster, an application with this workload, and the command of its agent.
+/// A cluster, a Laravel application with this workload, and the command of its agent.
 fn deploy(workload: &str) -> (Cluster, Site, String) {
+    let (cluster, site, agent) = deploy_framework(Framework::Laravel, workload);
+    site.add_fallback();
+    (cluster, site, agent)
+}
+
+fn deploy_framework(framework: Framework, workload: &str) -> (Cluster, Site, String) {
     let cluster = Cluster::start_with(cluster_options()).expect("the cluster starts");
     let port = free_port();
-    let site = Site::install(Framework::Laravel, port, workload);
-    Framework::Laravel.set_tube(site.dir(), TUBE);
-    site.add_fallback();
+    let site = Site::install(framework, port, workload);
+    framework.set_tube(site.dir(), TUBE);
     let members = [0, 1, 2].map(|at| cluster.address(at).to_string()).join(",");
     let agent = format!("beanpole agent --members {members} --listen 127.0.0.1:{port}");
     (cluster, site, agent)
@@ -174,4 +179,59 @@ fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
     for (_, site, [_, worker]) in &mut outages {
         assert!(worker.wait_for_end(Duration::from_secs(240)).is_some(), "{}", site.read("log"));
     }
+}
+
+#[test]
+#[ignore = "long: .ci/run recipes"]
+fn current_symfony_handles_a_message_once_if_its_handler_ends_during_an_outage() {
+    if !Framework::Symfony.is_installed() {
+        return;
+    }
+    let (mut cluster, site, command) = deploy_framework(Framework::Symfony, "workload.php");
+    let _agent = start_agent(&site, &command);
+    site.write("requested", "hold-0\n");
+    site.console("produce");
+    let mut worker = site.spawn(&Framework::Symfony.worker());
+    wait_until("the worker has a message", PATIENCE, || !site.read("holding").is_empty());
+    (0..3).for_each(|member| cluster.kill(member));
+    site.write("released", "0\n");
+    std::thread::sleep(Duration::from_secs(15));
+    (0..3).for_each(|member| cluster.spawn(member));
+    wait_until("the tube is empty", 3 * PATIENCE, || {
+        assert!(worker.ended().is_none(), "the worker has given up: {}", site.read("log"));
+        site.read("done").contains("child") && site.is_empty(TUBE)
+    });
+    assert_eq!(site.read("done"), "hold-0\nchild-hold-0\n");
+}
+
+#[test]
+#[ignore = "long: .ci/run recipes"]
+fn current_symfony_with_keepalive_works_and_obeys_sigterm_after_a_restart_of_the_agent() {
+    if !Framework::Symfony.is_installed() {
+        return;
+    }
+    let (_cluster, site, command) = deploy_framework(Framework::Symfony, "workload.php");
+    let socket = TcpListener::bind(("127.0.0.1", site.port())).unwrap();
+    let mut agent = start_agent_at(&socket, &site, &command);
+    let handle = |message: &str| {
+        site.write("requested", message);
+        site.console("produce");
+        wait_until(&format!("{message} is handled"), PATIENCE, || {
+            site.read("done").contains(message) && site.is_empty(TUBE)
+        });
+    };
+    // Builds the framework's caches, which the worker and the producer would otherwise race to write.
+    site.console("produce");
+    let mut worker = site.spawn(&format!("{} --keepalive=1", Framework::Symfony.worker().trim()));
+    handle("job-1");
+    // The alarm of `--keepalive` has to interrupt a `reserve`.
+    std::thread::sleep(Duration::from_secs(3));
+    agent.signal(Signal::TERM).unwrap();
+    agent.wait_for_end(PATIENCE).unwrap();
+    let _agent = start_agent_at(&socket, &site, &command);
+    handle("job-2");
+    worker.signal(Signal::TERM).unwrap();
+    let status = worker.wait_for_end(PATIENCE);
+    assert!(status.is_some_and(|it| it.success()), "{status:?}: {}", site.read("log"));
+    assert_eq!(site.read("done"), "job-1\njob-2\n");
 }

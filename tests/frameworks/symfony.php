@@ -1,5 +1,5 @@
 <?php
-// A minimal Symfony application, run by `bin/console`. messenger.yaml comes from docs/SYMFONY.md.
+// A minimal Symfony application, run by `bin/console`. messenger.yaml and src/ come from docs/SYMFONY.md.
 
 namespace App\Message;
 
@@ -18,6 +18,12 @@ require_once 'Symfony/Component/Messenger/Bridge/Beanstalkd/autoload.php';
 require_once 'Symfony/Component/Messenger/Bridge/Doctrine/autoload.php';
 require_once 'Symfony/Component/Yaml/autoload.php';
 require './workload.php';
+
+spl_autoload_register(function (string $class) {
+    if (str_starts_with($class, 'App\\Messenger\\')) {
+        require './src/' . strtr(substr($class, strlen('App\\')), '\\', '/') . '.php';
+    }
+});
 
 class SendMail
 {
@@ -79,6 +85,10 @@ class Kernel extends HttpKernel\Kernel
         $container->import('./config/packages/messenger.yaml');
         $container->services()->set(Handler::class)->autowire()->tag('messenger.message_handler')->public();
         $container->services()->set(DatabaseTransports::class)->tag('messenger.transport_factory');
+        // The manual's class is for pheanstalk 5 and later. It is registered as the default services.yaml does it.
+        if (class_exists(\Pheanstalk\Values\Timeout::class)) {
+            $container->services()->load('App\\Messenger\\', './src/Messenger/')->autowire()->autoconfigure();
+        }
     }
 
     protected function configureRoutes(\Symfony\Component\Routing\Loader\Configurator\RoutingConfigurator $routes): void
