@@ -8,6 +8,7 @@ mod balancer_tests;
 mod crew;
 mod lasting_tests;
 mod library;
+mod plain_tests;
 mod proxy;
 mod recipe_tests;
 mod tour_tests;

@@ -37,18 +37,7 @@ pub(super) struct Deployment {
 impl Deployment {
     pub(super) fn start(framework: Framework) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let tokens = dir.path().join("tokens");
-        // For the checks of the test itself.
-        fs::write(&tokens, "anonymous: look=*\n").expect("it is writable");
-        let invitation = snippet("# Invite the application's host");
-        let (_, permissions) = invitation.trim().split_once("--allow").expect("it has some");
-        let line = format!("beanpole token new app-1 --allow{permissions} --tokens tokens");
-        succeed(&mut shell(dir.path(), &format!("{line} > app-1.token")));
-        let flags = vec![format!("--tokens={}", tokens.display())];
-        let options = ClusterOptions { has_tls: true, flags, ..cluster_options() };
-        let cluster = Cluster::start_with(options).expect("it needs no privileges");
-        cluster.certificates().add(&["app-1"]).expect("the name is new");
-        succeed(shell(dir.path(), &framework.rules()).env("BEANPOLE_DATA_DIR", cluster.data(0)));
+        let cluster = cluster_with_rules(dir.path(), &framework.rules());
         let port = free_port();
         framework.install(dir.path(), port);
         // In `default`, a client that forgets its tube would go unnoticed.
@@ -71,11 +60,7 @@ impl Deployment {
     }
 
     pub(super) fn start_agent(&mut self) {
-        let members: Vec<_> = (0..3).map(|at| self.cluster.tls_address(at).to_string()).collect();
-        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
-        command.args(["agent", "--token-file=app-1.token", "--members", &members.join(",")]);
-        command.arg(format!("--listen=127.0.0.1:{}", self.port));
-        command.args(self.cluster.certificates().flags("app-1")).current_dir(self.dir.path());
+        let mut command = agent_command(&self.cluster, self.dir.path(), self.port);
         let earlier = self.read("agent.log").len();
         self.agent = Some(self.spawn(&mut command, "agent.log"));
         wait_for_log(|| self.read("agent.log").split_off(earlier), "listening on");
@@ -177,8 +162,35 @@ impl Deployment {
     }
 }
 
+/// Three members with the tube rules of the command `rules`. `dir` gets a token with the manual's permissions.
+pub(crate) fn cluster_with_rules(dir: &Path, rules: &str) -> Cluster {
+    let tokens = dir.join("tokens");
+    // For the checks of the test itself.
+    fs::write(&tokens, "anonymous: look=*\n").expect("it is writable");
+    let invitation = snippet("# Invite the application's host");
+    let (_, permissions) = invitation.trim().split_once("--allow").expect("it has some");
+    let line = format!("beanpole token new app-1 --allow{permissions} --tokens tokens");
+    succeed(&mut shell(dir, &format!("{line} > app-1.token")));
+    let flags = vec![format!("--tokens={}", tokens.display())];
+    let options = ClusterOptions { has_tls: true, flags, ..cluster_options() };
+    let cluster = Cluster::start_with(options).expect("it needs no privileges");
+    cluster.certificates().add(&["app-1"]).expect("the name is new");
+    succeed(shell(dir, rules).env("BEANPOLE_DATA_DIR", cluster.data(0)));
+    cluster
+}
+
+/// The command of an agent at `port`, with the token that [`cluster_with_rules`] has left in `dir`.
+pub(crate) fn agent_command(cluster: &Cluster, dir: &Path, port: u16) -> Command {
+    let members: Vec<_> = (0..3).map(|at| cluster.tls_address(at).to_string()).collect();
+    let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+    command.args(["agent", "--token-file=app-1.token", "--members", &members.join(",")]);
+    command.arg(format!("--listen=127.0.0.1:{port}"));
+    command.args(cluster.certificates().flags("app-1")).current_dir(dir);
+    command
+}
+
 /// One shell command. It replaces the shell, so that signals reach it.
-pub(super) fn shell(dir: &Path, line: &str) -> Command {
+pub(crate) fn shell(dir: &Path, line: &str) -> Command {
     let line = line
         .strip_prefix("beanpole ")
         .map_or_else(|| line.to_owned(), |rest| format!("\"$0\" {rest}"));
@@ -190,7 +202,7 @@ pub(super) fn shell(dir: &Path, line: &str) -> Command {
     command
 }
 
-pub(super) fn succeed(command: &mut Command) -> String {
+pub(crate) fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("it starts");
     assert!(output.status.success(), "{command:?}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()

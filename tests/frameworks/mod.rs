@@ -2,7 +2,7 @@
 //! and while their jobs crash.
 
 mod application;
-mod deployment;
+pub(crate) mod deployment;
 mod failure_tests;
 mod fairness_tests;
 mod ordinary_tests;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 /// The pages with the recipes for applications.
-const RECIPE_PAGES: [&str; 4] =
-    ["docs/CLIENTS.md", "docs/LARAVEL.md", "docs/SYMFONY.md", "docs/RECIPES.md"];
+const RECIPE_PAGES: [&str; 5] =
+    ["docs/CLIENTS.md", "docs/LARAVEL.md", "docs/SYMFONY.md", "docs/RECIPES.md", "docs/PLAIN.md"];
 
 /// The first code block of the recipes whose first line starts with `title`, without that line.
 ///
