@@ -15,6 +15,8 @@ const TIMEOUTS: Duration = Duration::from_secs(7);
 
 /// With one address, the most time until producers and workers are served again.
 const PRODUCER_MAX: Duration = Duration::from_secs(2);
+/// keepalived probes only once a second, and then waits in case the whole cluster is down.
+const PRODUCER_MAX_BY_PROBE: Duration = Duration::from_secs(5);
 const WORKER_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,9 +67,10 @@ fn try_each_fault(way: Way) {
             eprintln!(
                 "| {way:?} | {fault:?} | {library} | {failed_puts} | {longest_put:.1?} | {served_after:.1?} | {worker_pause:.1?} |"
             );
+            let is_by_probe = way == Way::Keepalived && fault == CutOffFromMembers;
+            let limit = if is_by_probe { PRODUCER_MAX_BY_PROBE } else { PRODUCER_MAX };
             // With a list, each request has to find out for itself that a host is down.
-            let is_producer_late =
-                way != Way::List && served_after.is_none_or(|it| it > PRODUCER_MAX);
+            let is_producer_late = way != Way::List && served_after.is_none_or(|it| it > limit);
             if is_producer_late || worker_pause > WORKER_MAX {
                 late.push((fault, library));
             }

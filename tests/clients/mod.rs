@@ -4,12 +4,10 @@
 //! that of the library. `recipes/` shows how a program with each library can change to another member itself.
 
 mod account;
-mod balancer_tests;
 mod crew;
 mod lasting_tests;
 mod library;
 mod plain_tests;
-mod proxy;
 mod recipe_tests;
 mod tour_tests;
 

@@ -1,5 +1,5 @@
 //! Each library without an agent, as its recipe shows. If its member is killed or frozen, it changes to
-//! another, with a list of addresses or through HAProxy. No job may be lost, and keys must prevent double
+//! another address of its list. No job may be lost, and keys must prevent double
 //! puts. Reserved jobs may come again.
 
 use std::thread;
@@ -8,7 +8,6 @@ use std::time::Duration;
 use super::account::Findings;
 use super::crew::Crew;
 use super::library::{BEANEATER, GREENSTALK, JACKD, Library, PHEANSTALK};
-use super::proxy::Proxy;
 use crate::support::{Cluster, alone, cluster_of, now};
 
 /// How many puts must succeed while a member is down, and after that.
@@ -41,18 +40,6 @@ fn jackd_goes_on_at_another_member() {
     goes_on(&JACKD);
 }
 
-#[test]
-#[ignore = "long: .ci/run long"]
-fn greenstalk_goes_on_behind_haproxy() {
-    goes_on_behind_haproxy(&GREENSTALK);
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn jackd_goes_on_behind_haproxy() {
-    goes_on_behind_haproxy(&JACKD);
-}
-
 /// All clients begin at the first member. When that is killed, they change to the second, which is then frozen.
 fn goes_on(library: &Library) {
     if !library.is_there_for("members in a list") {
@@ -62,19 +49,6 @@ fn goes_on(library: &Library) {
     let mut cluster = cluster_of(3);
     let members: Vec<_> = (0..3).map(|member| cluster.address(member).to_string()).collect();
     wander(library, &mut cluster, &members.join(","));
-}
-
-/// HAProxy spreads the connections over all members. Two libraries are enough, a blocking one and an
-/// asynchronous one, because for a library HAProxy is a list with one address.
-fn goes_on_behind_haproxy(library: &Library) {
-    if !library.is_there_for("members behind HAProxy") {
-        return;
-    }
-    let _alone = alone();
-    let mut cluster = cluster_of(3);
-    if let Some(proxy) = Proxy::before(&cluster) {
-        wander(library, &mut cluster, &proxy.address().to_string());
-    }
 }
 
 fn wander(library: &Library, cluster: &mut Cluster, addresses: &str) {

@@ -59,7 +59,7 @@ pub fn serve<'a>(
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, ()> {
     if admission.is_some() {
-        client.dismiss_in_outages();
+        client.share();
     }
     let (agent, slots) =
         (Arc::new(Agent::new(client, libraries)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));

@@ -93,10 +93,10 @@ impl Client {
             && self.0.members.view.borrow().members.iter().any(|it| it.is_up && !is_reached(it.id))
     }
 
-    /// For a proxy whose users can go to another one: while it [fails fast](Self::is_failing_fast), it ends the waiting
-    /// sessions that hold no job, instead of keeping them for [`Options::patience`].
-    pub fn dismiss_in_outages(&self) {
-        self.0.members.outage.dismisses.store(true, std::sync::atomic::Ordering::Relaxed);
+    /// Makes it one of a few proxies among which users choose. While it [fails fast](Self::is_failing_fast), it ends the
+    /// waiting sessions that hold no job, instead of keeping them for [`Options::patience`]. It also redials promptly.
+    pub fn share(&self) {
+        self.0.members.outage.is_shared.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Whether an outage has reached the limit that [`Self::for_proxy`] has set.

@@ -260,7 +260,7 @@ impl Members {
             }
             tokio::select! {
                 biased;
-                () = sleep(backoff.next()) => {}
+                () = sleep(self.outage.redial_pause(backoff.next())) => {}
                 () = self.hint_changed(id, hint) => backoff = Backoff::new(),
             }
             self.wait_for_turn().await;
@@ -367,6 +367,7 @@ impl Members {
     fn remove(&self, trunk: &Arc<Trunk>) {
         self.losses.fetch_add(1, Ordering::Relaxed);
         self.roster.lock().trunks.retain(|other| !Arc::ptr_eq(other, trunk));
+        self.wake_keepalives();
         self.note_service(Duration::ZERO);
         let orphans: Vec<_> =
             trunk.close().into_iter().filter(|session| session.lose(trunk)).collect();

@@ -13,11 +13,14 @@ use super::state::{Members, Outage, Service};
 /// A failover is over after this long. A put that is sent to a silent member later would only be in doubt.
 const FAILOVER_MAX: Duration = Duration::from_millis(1500);
 
+/// A proxy that found the cluster later than the others would lose a floating address, and its workers their jobs.
+const SHARED_REDIAL_MAX: Duration = Duration::from_millis(250);
+
 impl Outage {
     /// A client begins without service.
     pub(super) fn new(fail_after: Option<Duration>) -> Arc<Self> {
         let service = watch::Sender::new(Service::LostAt(since_boot()));
-        Arc::new(Self { fail_after, dismisses: AtomicBool::new(false), service })
+        Arc::new(Self { fail_after, is_shared: AtomicBool::new(false), service })
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -25,7 +28,14 @@ impl Outage {
     }
 
     pub(super) fn is_dismissing(&self) -> bool {
-        self.dismisses.load(Ordering::Relaxed) && self.is_failing()
+        self.is_shared.load(Ordering::Relaxed) && self.is_failing()
+    }
+
+    /// The pause before the next attempt to connect, which is `backoff` unless that would prolong an outage.
+    pub(super) fn redial_pause(&self, backoff: Duration) -> Duration {
+        let is_urgent =
+            self.is_shared.load(Ordering::Relaxed) && *self.service.borrow() != Service::Served;
+        if is_urgent { backoff.min(SHARED_REDIAL_MAX) } else { backoff }
     }
 
     /// Whether sessions stay away from the connections that are left, which are all silent.

@@ -58,8 +58,8 @@ pub(super) struct Members {
 #[derive(Debug)]
 pub(super) struct Outage {
     pub(super) fail_after: Option<Duration>,
-    /// See [`Client::dismiss_in_outages`](crate::Client::dismiss_in_outages).
-    pub(super) dismisses: AtomicBool,
+    /// See [`Client::share`](crate::Client::share).
+    pub(super) is_shared: AtomicBool,
     pub(super) service: watch::Sender<Service>,
 }
 

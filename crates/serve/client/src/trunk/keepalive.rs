@@ -156,11 +156,16 @@ impl Trunk {
             && (members.has_answering() || !members.awaits_reply())
     }
 
-    /// The longest time between two pings. Without any session, the leader's trunk still has to show when an outage begins.
+    /// The longest time between two pings. Without any session, the leader's trunk still has to show when an outage begins,
+    /// and if there is none, the others do.
     fn idle_interval(&self, members: &Members) -> Duration {
-        let has_no_session = || members.roster.lock().trunks.iter().all(|it| it.sessions() == 0);
-        let is_depended_on =
-            self.sessions() > 0 || self.leading_term().is_some() && has_no_session();
+        let must_show_outages = || {
+            let trunks = &members.roster.lock().trunks;
+            let has_leader = trunks.iter().any(|it| it.leading_term().is_some());
+            trunks.iter().all(|it| it.sessions() == 0)
+                && (!has_leader || self.leading_term().is_some())
+        };
+        let is_depended_on = self.sessions() > 0 || must_show_outages();
         let wanted = match is_depended_on {
             true => {
                 fleet_interval(members).max(members.options().ping_limit / IDLE_PINGS_PER_LIMIT)
@@ -192,7 +197,7 @@ impl Members {
     }
 
     /// Makes each trunk look for a cause for concern.
-    pub(super) fn wake_keepalives(&self) {
+    pub(crate) fn wake_keepalives(&self) {
         self.view.send_modify(|_| {});
     }
 
