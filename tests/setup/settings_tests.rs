@@ -50,7 +50,7 @@ fn settings_with_which_no_member_starts_are_refused_before_anything_is_written()
     for (options, cause) in [
         ("--memory 1M", "memory"),
         ("-F", "fsyncs every write"),
-        ("--tokens tokens", "sets up listeners"),
+        ("--tokens tokens", "sets up TLS and tokens"),
         ("--tls-names a/b", "tls_names"),
         ("--config typo.toml", "unknown key job_size"),
     ] {

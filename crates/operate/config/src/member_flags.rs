@@ -19,14 +19,16 @@ use super::value::{Kind, read_value};
 const SHADOWED: [&str; 6] =
     ["data_dir", "port_typed", "tls_certificate", "tls_key", "tls_ca", "tls_certificate_life"];
 
-const GENERATED: &str =
-    "the command sets up listeners, TLS and tokens itself; edit the configuration file afterwards";
+// These reasons name no configuration file, because a declared member has none.
+const NO_PLAIN_PORT: &str =
+    "clients reach a member through an agent. Remove this flag, and see docs/CLIENTS.md";
+const GENERATED: &str = "the command sets up TLS and tokens itself. Remove this flag";
 const SYNCED: &str = "a cluster fsyncs every write";
-const LATER: &str = "add it to the configuration file once the member is running";
+const EMPTY: &str = "a new member starts without data. Remove this flag";
 
 /// The settings that cannot be given, each with the reason.
 const REFUSED: [(&str, &str); 12] = [
-    ("listen", GENERATED),
+    ("listen", NO_PLAIN_PORT),
     ("tls_crl", GENERATED),
     ("tls_listen", GENERATED),
     ("tls_verify_clients", GENERATED),
@@ -36,7 +38,7 @@ const REFUSED: [(&str, &str); 12] = [
     ("in_memory", SYNCED),
     ("sync_every", SYNCED),
     ("never_sync", SYNCED),
-    ("must_exist", LATER),
+    ("must_exist", EMPTY),
     ("user", "run the command as that user"),
 ];
 
@@ -175,7 +177,7 @@ impl Args for MemberFlags {
         command.args(server_flags().into_iter().zip(200..).map(|(flag, place)| {
             let is_refused = refusal(flag.get_id().as_str()).is_some();
             let flag = flag.hide(is_refused).display_order(place);
-            flag.help_heading("Server settings, saved in the configuration file")
+            flag.help_heading("Server settings")
         }))
     }
 
