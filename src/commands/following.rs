@@ -1,19 +1,21 @@
 //! What `console` and `monitor` share: they serve a loopback port through a profile, which they keep up to date.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use super::exit::{EXIT_ADDRESS, Step, end, failed};
 use crate::http::LoopbackPort;
 use crate::signals::Signals;
 use beanpole_admin::Remote;
-use beanpole_setup::{Profile, SetupError};
+use beanpole_setup::{DeclaredAccess, Profile, SetupError};
 
 /// The pause between two refreshes.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -26,12 +28,19 @@ pub(super) struct Follower {
     dir: PathBuf,
     addresses: Addresses,
     cluster: watch::Sender<Arc<Remote>>,
+    access: Option<DeclaredAccess>,
 }
 
 impl Follower {
     /// `profile` is the one in `dir`.
     pub(super) fn new(dir: PathBuf, profile: &Profile, addresses: Addresses) -> Self {
-        Self { dir, addresses, cluster: watch::Sender::new(cluster_of(profile, addresses)) }
+        let cluster = watch::Sender::new(cluster_of(profile, addresses));
+        Self { dir, addresses, cluster, access: None }
+    }
+
+    /// With a declared secret, it also follows a cluster that has a new CA, as after a restore without the recovery key.
+    pub(super) fn rejoining_with(self, access: Option<DeclaredAccess>) -> Self {
+        Self { access, ..self }
     }
 
     pub(super) fn cluster(&self) -> watch::Receiver<Arc<Remote>> {
@@ -42,11 +51,7 @@ impl Follower {
     pub(super) async fn refresh(&self) -> Result<(), SetupError> {
         let mut profile = Profile::open(self.dir.clone())?;
         let refreshed = profile.refresh().await;
-        let old = self.cluster.send_replace(cluster_of(&profile, self.addresses));
-        let members = (self.addresses)(&profile);
-        if old.addresses() != members {
-            tracing::info!(target: "beanpole", members = members.join(","), "the members have changed");
-        }
+        self.publish(&profile);
         refreshed
     }
 
@@ -55,13 +60,45 @@ impl Follower {
         let mut logged = String::new();
         loop {
             let error = self.refresh().await.err().map(|it| it.to_string()).unwrap_or_default();
-            if !error.is_empty() && error != logged {
+            let is_repeated = error == logged;
+            if !error.is_empty() && !is_repeated {
                 tracing::warn!(target: "beanpole", "cannot update the members and the certificate: {error}");
+            }
+            if !error.is_empty() {
+                self.rejoin(is_repeated).await;
             }
             logged = error;
             sleep(INTERVAL).await;
         }
     }
+
+    /// Each attempt that fails logs a warning, so those that repeat during an outage are silent.
+    async fn rejoin(&self, is_repeated: bool) {
+        let Some(access) = &self.access else { return };
+        let attempt = declare(&self.dir, access);
+        let joined = match is_repeated {
+            true => attempt.with_subscriber(NoSubscriber::new()).await,
+            false => attempt.await,
+        };
+        // The next refresh reports what is still wrong.
+        if let Ok(profile) = joined {
+            self.publish(&profile);
+        }
+    }
+
+    fn publish(&self, profile: &Profile) {
+        let old = self.cluster.send_replace(cluster_of(profile, self.addresses));
+        let members = (self.addresses)(profile);
+        if old.addresses() != members {
+            tracing::info!(target: "beanpole", members = members.join(","), "the members have changed");
+        }
+    }
+}
+
+/// Joins by the rules of an agent: it waits for the cluster to form, uses saved credentials while no member answers, and
+/// leaves only a cluster that is gone.
+pub(super) async fn declare(dir: &Path, access: &DeclaredAccess) -> Result<Profile, SetupError> {
+    Profile::declare(dir, access, true, false).await
 }
 
 pub(super) async fn listen(address: SocketAddr) -> Step<LoopbackPort> {

@@ -7,14 +7,17 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::connection::block_on;
+use super::declared::DeclaredArguments;
 use super::exit::{Step, failed, print, say_now, setup_failed, usage};
-use super::following::{Follower, listen, until_signal};
+use super::following::{Follower, declare, listen, until_signal};
 use super::values::TOKEN_HELP;
 use super::without_root::confirm_client;
 use crate::http::{LoopbackPort, Scrapes};
 use crate::logging;
 use beanpole_config::{LogFormat, path_parser};
-use beanpole_setup::{JoinToken, Profile, Role, Service, SetupError, replace_private, state_dir};
+use beanpole_setup::{
+    DeclaredAccess, JoinToken, Profile, Role, Service, SetupError, replace_private, state_dir,
+};
 use beanpole_system::disk::read_small_file;
 
 const PORT_DEFAULT: u16 = 11385;
@@ -28,8 +31,11 @@ const ADVICE: &str = "Add this to the configuration of Prometheus on this host:"
 /// Serve the metrics of all members to a Prometheus on this host, and print its scrape configuration
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    #[arg(long, value_name = "TOKEN", help = TOKEN_HELP)]
+    #[arg(long, value_name = "TOKEN", help = TOKEN_HELP, conflicts_with = "peers")]
     join: Option<String>,
+
+    #[command(flatten)]
+    declared: DeclaredArguments,
 
     /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
     /// or ~/.local/state/beanpole/monitor)
@@ -58,7 +64,9 @@ impl Arguments {
         // systemd sets the variable for the unit's own process.
         let named = self.state_dir.clone();
         let named = named.or_else(|| std::env::var_os("STATE_DIRECTORY").map(PathBuf::from));
-        let is_meant_for_unit = named.is_none() && !self.foreground;
+        let access = self.declared.access().map_err(setup_failed)?;
+        // The unit takes a declared secret from /etc/beanpole/monitor.env.
+        let is_meant_for_unit = named.is_none() && !self.foreground && access.is_none();
         let is_service = is_meant_for_unit && Service::MONITOR.is_available();
         let dir = match is_service {
             true => Some(Service::MONITOR.dir()),
@@ -80,15 +88,18 @@ impl Arguments {
             confirm_client(Service::MONITOR, &dir).map_err(setup_failed)?;
         }
         let is_new = token.as_ref().is_some_and(|it| !Profile::has_used(&dir, it));
-        let profile = Self::profile(dir.clone(), token.as_ref()).map_err(setup_failed)?;
+        if !is_service {
+            logging::start(0, self.log_format.unwrap_or(LogFormat::Text));
+        }
+        let profile =
+            Self::profile(dir.clone(), token.as_ref(), access.as_ref()).map_err(setup_failed)?;
         if !is_service && is_new && profile.is_followed() {
             say_now("The running monitor takes the new credentials within seconds.");
             return Ok(());
         }
         if !is_service {
             let _follower = profile.announce_follower();
-            logging::start(0, self.log_format.unwrap_or(LogFormat::Text));
-            return block_on(until_signal(self.serve(address, &dir, &profile)));
+            return block_on(until_signal(self.serve(address, &dir, &profile, access)));
         }
         save_address(&dir, address)?;
         Service::MONITOR.start(&dir).map_err(setup_failed)?;
@@ -97,23 +108,36 @@ impl Arguments {
         Ok(())
     }
 
-    fn profile(dir: PathBuf, token: Option<&JoinToken>) -> Result<Profile, SetupError> {
-        match token {
-            Some(token) => block_on(Profile::join(dir, token, false)),
-            None if Profile::exists(&dir) => Profile::open(dir),
-            None => Err(SetupError::Invalid(
-                "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`"
+    fn profile(
+        dir: PathBuf,
+        token: Option<&JoinToken>,
+        access: Option<&DeclaredAccess>,
+    ) -> Result<Profile, SetupError> {
+        match (token, access) {
+            (Some(token), _) => block_on(Profile::join(dir, token, false)),
+            (None, Some(access)) => block_on(declare(&dir, access)),
+            (None, None) if Profile::exists(&dir) => Profile::open(dir),
+            (None, None) => Err(SetupError::Invalid(
+                "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`, or --peers and \
+                 --secret-file for a declared cluster (as OPTIONS in /etc/beanpole/monitor.env for the unit)"
                     .to_owned(),
             )),
         }
     }
 
-    async fn serve(&self, address: SocketAddr, dir: &Path, profile: &Profile) -> Step {
+    async fn serve(
+        &self,
+        address: SocketAddr,
+        dir: &Path,
+        profile: &Profile,
+        access: Option<DeclaredAccess>,
+    ) -> Step {
         let port = listen(address).await?;
         if self.listen.is_some() {
             save_address(dir, port.address)?;
         }
-        let follower = Follower::new(dir.to_owned(), profile, Profile::listed_addresses);
+        let follower = Follower::new(dir.to_owned(), profile, Profile::listed_addresses)
+            .rejoining_with(access);
         say_now(ADVICE);
         print(&Scrapes::configuration(&self.job, port.address));
         let members = profile.member_addresses().join(",");

@@ -4,6 +4,7 @@ mod client_tests;
 mod disaster_tests;
 mod membership_tests;
 mod mistake_tests;
+mod operator_tests;
 mod replacement_tests;
 mod scene;
 mod stranger_tests;
