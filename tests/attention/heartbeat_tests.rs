@@ -1,7 +1,7 @@
 //! Replays an outage in which the monitoring hangs, with the recipes of the manual and a mock heartbeat service.
 
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
@@ -14,10 +14,15 @@ use serde_json::json;
 
 use super::scene::Scene;
 use crate::metrics::Prometheus;
-use crate::support::{MEMBER, Machine, PATIENCE, Target, left_out, now, run_to_end, wait_until};
+use crate::support::{
+    MEMBER, Machine, PATIENCE, Process, Target, left_out, now, run_to_end, wait_until,
+};
 
 /// The service raises its alarm after this long without a request.
 const GRACE: Duration = Duration::from_secs(10);
+
+/// How long the service takes to answer. Alertmanager counts its `repeat_interval` from the answer.
+const LATENCY: Duration = Duration::from_millis(500);
 
 struct HeartbeatService {
     url: String,
@@ -32,6 +37,7 @@ impl HeartbeatService {
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 if stream.read_exact(&mut [0]).is_ok() && sender.send(()).is_ok() {
+                    thread::sleep(LATENCY);
                     drop(stream.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n"));
                     drop(stream.read_to_end(&mut Vec::new()));
                 }
@@ -49,6 +55,21 @@ impl HeartbeatService {
         assert!(!recipe.contains("https:"), "a test must stay on this host: {recipe}");
         recipe
     }
+}
+
+/// It listens on the host's second port. `None` if it is not installed.
+fn start_alertmanager(host: &Machine, routes: &str) -> Option<Process> {
+    let mut alertmanager = Command::new("prometheus-alertmanager");
+    Command::new(alertmanager.get_program()).arg("--version").output().ok()?;
+    let routes = routes.replace("route:\n", "route:\n  receiver: people\n") + "  - name: people\n";
+    fs::write(host.path("routes.yml"), routes).expect("the directory is writable");
+    alertmanager.args([
+        "--config.file=routes.yml",
+        "--storage.path=.",
+        "--cluster.listen-address=",
+    ]);
+    alertmanager.arg(format!("--web.listen-address=127.0.0.1:{}", host.port + 1));
+    Some(host.spawn(alertmanager.current_dir(host.path(""))))
 }
 
 #[test]
@@ -88,26 +109,41 @@ fn with_only_cron_a_frozen_member_ends_the_heartbeat_and_sends_a_mail() {
 
 #[test]
 #[ignore = "long: .ci/run attention"]
-fn a_frozen_prometheus_ends_the_heartbeat() {
-    let mut alertmanager = Command::new("prometheus-alertmanager");
-    if Command::new(alertmanager.get_program()).arg("--version").output().is_err() {
+fn the_documented_route_sends_a_request_every_minute() {
+    let (service, host) = (HeartbeatService::start(), Machine::new());
+    let Some(_alertmanager) = start_alertmanager(&host, &service.recipe("# Route the heartbeat"))
+    else {
         return left_out("the heartbeat: prometheus-alertmanager is not installed");
+    };
+    let port = host.port + 1;
+    wait_until("it listens", PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let alerts = json!([{"labels": {"alertname": "BeanpoleHeartbeat"}}]).to_string();
+    let head = "POST /api/v2/alerts HTTP/1.0\r\nContent-Type: application/json";
+    let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{alerts}", alerts.len());
+    let mut api = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    api.write_all(request.as_bytes()).unwrap();
+    service.pings.recv_timeout(PATIENCE).expect("the heartbeat begins");
+    for _ in 0..2 {
+        let began = now();
+        service.pings.recv_timeout(Duration::from_secs(65)).expect("a request comes in a minute");
+        let pause = now() - began;
+        println!("a request came after {pause:?}");
+        assert!(pause > Duration::from_secs(55));
     }
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_frozen_prometheus_ends_the_heartbeat() {
     let ((member, _server), service, host) =
         (Machine::created(""), HeartbeatService::start(), Machine::new());
-    // Minutes become seconds, here and in the delay with which Prometheus repeats an alert.
-    let routes = service.recipe("# Route the heartbeat").replace(": 1m", ": 1s");
-    let routes = routes.replace("route:\n", "route:\n  receiver: people\n") + "  - name: people\n";
-    fs::write(host.path("routes.yml"), routes).unwrap();
+    // The intervals become a second, here and in the delay with which Prometheus repeats an alert.
+    let routes =
+        service.recipe("# Route the heartbeat").replace(": 30s", ": 1s").replace(": 45s", ": 1s");
+    let Some(_alertmanager) = start_alertmanager(&host, &routes) else {
+        return left_out("the heartbeat: prometheus-alertmanager is not installed");
+    };
     let address = format!("127.0.0.1:{}", host.port + 1);
-    alertmanager.args([
-        "--config.file=routes.yml",
-        "--storage.path=.",
-        "--cluster.listen-address=",
-    ]);
-    let _alertmanager = host.spawn(
-        alertmanager.arg(format!("--web.listen-address={address}")).current_dir(host.path("")),
-    );
     let targets = json!([{"targets": [format!("127.0.0.1:{}", member.port + 80)]}]);
     let jobs =
         json!([{"job_name": "beanpole", "scrape_interval": "5s", "static_configs": targets}]);
