@@ -1,15 +1,13 @@
 //! What `console` and `monitor` share: they serve a loopback port through a profile, which they keep up to date.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::instrument::WithSubscriber;
-use tracing::subscriber::NoSubscriber;
 
 use super::exit::{EXIT_ADDRESS, Step, end, failed};
 use crate::http::LoopbackPort;
@@ -60,30 +58,21 @@ impl Follower {
         let mut logged = String::new();
         loop {
             let error = self.refresh().await.err().map(|it| it.to_string()).unwrap_or_default();
-            let is_repeated = error == logged;
-            if !error.is_empty() && !is_repeated {
+            if !error.is_empty() && error != logged {
                 tracing::warn!(target: "beanpole", "cannot update the members and the certificate: {error}");
             }
-            if !error.is_empty() {
-                self.rejoin(is_repeated).await;
+            if let Some(access) = self.access.as_ref().filter(|_| !error.is_empty()) {
+                // The next refresh reports what is still wrong.
+                drop(self.rejoin(access).await);
             }
             logged = error;
             sleep(INTERVAL).await;
         }
     }
 
-    /// Each attempt that fails logs a warning, so those that repeat during an outage are silent.
-    async fn rejoin(&self, is_repeated: bool) {
-        let Some(access) = &self.access else { return };
-        let attempt = declare(&self.dir, access);
-        let joined = match is_repeated {
-            true => attempt.with_subscriber(NoSubscriber::new()).await,
-            false => attempt.await,
-        };
-        // The next refresh reports what is still wrong.
-        if let Ok(profile) = joined {
-            self.publish(&profile);
-        }
+    async fn rejoin(&self, access: &DeclaredAccess) -> Result<(), SetupError> {
+        self.publish(&Profile::open(self.dir.clone())?.rejoin_with(access).await?);
+        Ok(())
     }
 
     fn publish(&self, profile: &Profile) {
@@ -93,12 +82,6 @@ impl Follower {
             tracing::info!(target: "beanpole", members = members.join(","), "the members have changed");
         }
     }
-}
-
-/// Joins by the rules of an agent: it waits for the cluster to form, uses saved credentials while no member answers, and
-/// leaves only a cluster that is gone.
-pub(super) async fn declare(dir: &Path, access: &DeclaredAccess) -> Result<Profile, SetupError> {
-    Profile::declare(dir, access, true, false).await
 }
 
 pub(super) async fn listen(address: SocketAddr) -> Step<LoopbackPort> {

@@ -9,7 +9,7 @@ use clap::Args;
 use super::connection::block_on;
 use super::declared::DeclaredArguments;
 use super::exit::{Step, failed, print, say_now, setup_failed, usage};
-use super::following::{Follower, declare, listen, until_signal};
+use super::following::{Follower, listen, until_signal};
 use super::values::TOKEN_HELP;
 use super::without_root::confirm_client;
 use crate::http::{LoopbackPort, Scrapes};
@@ -115,7 +115,8 @@ impl Arguments {
     ) -> Result<Profile, SetupError> {
         match (token, access) {
             (Some(token), _) => block_on(Profile::join(dir, token, false)),
-            (None, Some(access)) => block_on(declare(&dir, access)),
+            // Like an agent, it waits for the cluster to form, and leaves only one that is gone.
+            (None, Some(access)) => block_on(Profile::declare(&dir, access, true, false)),
             (None, None) if Profile::exists(&dir) => Profile::open(dir),
             (None, None) => Err(SetupError::Invalid(
                 "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`, or --peers and \

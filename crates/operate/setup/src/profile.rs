@@ -239,6 +239,16 @@ impl Profile {
         }
     }
 
+    /// Joins again with a declared secret, once.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::declare`].
+    pub async fn rejoin_with(mut self, access: &DeclaredAccess) -> Result<Self, SetupError> {
+        self.declared = Some(access.clone());
+        self.rejoin(self.shuffled_addresses()).await.map(|()| self)
+    }
+
     async fn enrol(
         dir: &Directory,
         cluster: Cluster,
