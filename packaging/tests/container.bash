@@ -42,10 +42,16 @@ jobs() {
 # Puts a new Debian with these packages into ROOT. /root has the package of beanstalkd. Further arguments go to
 # mmdebstrap, and SUITE names another release than this machine's.
 unpack() {
+    local suite=${SUITE:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
     mkdir -p "$WORK"
-    [[ -s $WORK/debian.tar ]] || mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" \
-        --customize-hook='chroot "$1" sh -c "cd /root && apt-get -qq -o APT::Sandbox::User=root download beanstalkd"' \
-        "${SUITE:-$(. /etc/os-release && echo "$VERSION_CODENAME")}" "$WORK/debian.tar" "${@:2}"
+    # debian.txt says what the cached debian.tar was made of.
+    if [[ ! -s $WORK/debian.tar || $(cat "$WORK/debian.txt" 2>/dev/null) != "$suite $*" ]]; then
+        rm -f "$WORK"/debian.{tar,txt}
+        mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" \
+            --customize-hook='chroot "$1" sh -c "cd /root && apt-get -qq -o APT::Sandbox::User=root download beanstalkd"' \
+            "$suite" "$WORK/debian.tar" "${@:2}"
+        echo "$suite $*" >"$WORK/debian.txt"
+    fi
     rm -rf "$ROOT"
     mkdir -p "$ROOT"
     tar -C "$ROOT" -xf "$WORK/debian.tar"
