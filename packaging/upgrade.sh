@@ -12,7 +12,7 @@ may_restart() {
             "See \`journalctl -u beanpole-check\`, correct them, and run \`systemctl restart $1\`."
         return
     fi
-    case $1 in beanpole.service | beanpole-beanstalkd.service) ;; *) return 0 ;; esac
+    case $1 in beanpole.service | *beanstalkd.service) ;; *) return 0 ;; esac
     pid=$(property MainPID "$1")
     settings=$(settings_of_process "$pid" 2>/dev/null) || settings=''
     if ! has_data_directory "$pid" && [ -z "$settings" ]; then
@@ -145,7 +145,7 @@ is_program() {
 # If an administrator has replaced the unit or its command, the files of its settings are unknown. Before version 236,
 # systemd cannot run the check.
 can_check() {
-    [ "$(property FragmentPath "$1")" != "/etc/systemd/system/$1" ] &&
+    [ "$(dirname "$(property FragmentPath "$1")")" != /etc/systemd/system ] &&
         [ "$(systemctl cat "$1" | grep -c '^ExecStart=')" = 1 ] &&
         run_like "$1" root true 2>/dev/null
 }
@@ -158,7 +158,7 @@ accepts_settings() {
     beanpole-agent.service)
         run_like "$1" "$user" /bin/sh -fc 'exec "$$0" agent --check-start $${MEMBERS:+--members "$$MEMBERS"} $$OPTIONS' $PROGRAM
         ;;
-    beanpole-beanstalkd.service)
+    *beanstalkd.service)
         run_like "$1" root /bin/sh -ac '[ ! -r "$$0" ] || . "$$0"; exec "$$@"' /etc/default/beanpole-beanstalkd \
             $PROGRAM --check-config -l '${BEANSTALKD_LISTEN_ADDR}' -p '${BEANSTALKD_LISTEN_PORT}' '$BEANSTALKD_EXTRA'
         ;;
