@@ -10,14 +10,17 @@ use super::lan::{Lan, Way};
 use crate::support::{MEMBER, PATIENCE, alone, left_out, now, wait_until};
 
 /// A fault is judged for this long. It lasts until the requests of that time have had their timeouts.
-const JUDGED: Duration = Duration::from_secs(12);
-const TIMEOUTS: Duration = Duration::from_secs(7);
+const JUDGED: Duration = Duration::from_secs(15);
+const TIMEOUTS: Duration = Duration::from_secs(11);
 
 /// With one address, the most time until producers and workers are served again.
 const PRODUCER_MAX: Duration = Duration::from_secs(2);
 /// keepalived probes only once a second, and then waits in case the whole cluster is down.
 const PRODUCER_MAX_BY_PROBE: Duration = Duration::from_secs(5);
 const WORKER_MAX: Duration = Duration::from_secs(10);
+
+/// After a read timeout, pheanstalk 4 tries the same address of a list once more.
+const WORKER_MAX_WITH_LIST: Duration = Duration::from_secs(14);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -71,7 +74,8 @@ fn try_each_fault(way: Way) {
             let limit = if is_by_probe { PRODUCER_MAX_BY_PROBE } else { PRODUCER_MAX };
             // With a list, each request has to find out for itself that a host is down.
             let is_producer_late = way != Way::List && served_after.is_none_or(|it| it > limit);
-            if is_producer_late || worker_pause > WORKER_MAX {
+            let worker_max = if way == Way::List { WORKER_MAX_WITH_LIST } else { WORKER_MAX };
+            if is_producer_late || worker_pause > worker_max {
                 late.push((fault, library));
             }
         }

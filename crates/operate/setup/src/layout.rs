@@ -42,8 +42,13 @@ impl Service {
     pub const AGENT: Self = Self("beanpole-agent");
     /// The monitor.
     pub const MONITOR: Self = Self("beanpole-monitor");
-    /// The server of the package that replaces beanstalkd. It has the user and the directory of [`Self::MEMBER`].
-    const REPLACEMENT: Self = Self("beanpole-beanstalkd");
+    /// beanstalkd, or the server that [replaces](Self::has_replacement) it, with the user and the directory of [`Self::MEMBER`].
+    const BEANSTALKD: Self = Self("beanstalkd");
+
+    /// Whether the package that replaces beanstalkd is installed. It has this alias for its unit.
+    fn has_replacement() -> bool {
+        Self("beanpole-beanstalkd").is_installed()
+    }
 
     /// Whether it is installed, systemd is running, and this process may control it.
     pub fn is_available(self) -> bool {
@@ -126,7 +131,7 @@ impl Service {
     pub fn stopped_but_enabled_servers() -> Option<String> {
         let single =
             Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
-        let units = ["beanstalkd.socket", "beanstalkd", Self::REPLACEMENT.0].map(Self);
+        let units = [Self("beanstalkd.socket"), Self::BEANSTALKD];
         // The init script of a removed package counts as enabled, but has no unit.
         let will_start = |it: &Self| it.is_enabled() && it.is("cat") && !it.is_active();
         let found = units.into_iter().chain(single).filter(will_start);
@@ -135,7 +140,8 @@ impl Service {
 
     /// The units that may be running a server in the packaged data directory, separated by spaces.
     pub(crate) fn servers() -> &'static str {
-        if Self::REPLACEMENT.is_active() { Self::REPLACEMENT.0 } else { "beanpole beanpole-member" }
+        let is_replacement = Self::has_replacement() && Self::BEANSTALKD.is_active();
+        if is_replacement { Self::BEANSTALKD.0 } else { "beanpole beanpole-member" }
     }
 
     fn is(self, query: &str) -> bool {
@@ -330,10 +336,11 @@ impl Layout {
         }
         // With both units enabled, they would compete for the directory at each boot.
         let is_replacement = !Self::has_credentials(&self.data_dir)
-            && Service::REPLACEMENT.is_enabled()
-            && !Service::REPLACEMENT.is_active();
+            && Service::has_replacement()
+            && Service::BEANSTALKD.is_enabled()
+            && !Service::BEANSTALKD.is_active();
         match is_replacement {
-            true => Service::REPLACEMENT.enable_and_restart(),
+            true => Service::BEANSTALKD.enable_and_restart(),
             false => Service::MEMBER.start(&self.data_dir),
         }
     }
