@@ -66,7 +66,8 @@ struct Line {
 impl Libraries {
     /// benches/src/go_worker/mod.rs says how to install prep/beanstalk.
     pub(super) fn find() -> Result<Self, String> {
-        let (scratch, scripts) = (tempfile::tempdir().unwrap(), Path::new(SCRIPTS));
+        let (scratch, scripts) =
+            (tempfile::tempdir().expect("a temporary directory can be made"), Path::new(SCRIPTS));
         let (built, home) = (scratch.path().join("prep"), std::env::home_dir().unwrap_or_default());
         let mut go = Command::new("go");
         go.env("GO111MODULE", "off")
@@ -148,7 +149,8 @@ impl Application {
 
 impl Script {
     fn start(command: &mut Command) -> Self {
-        let ((output, input), lines) = (pipe().unwrap(), Arc::<Mutex<Vec<Line>>>::default());
+        let ((output, input), lines) =
+            (pipe().expect("a pipe can be made"), Arc::<Mutex<Vec<Line>>>::default());
         let process = Some(Group::start(command.env("PYTHONDONTWRITEBYTECODE", "1").stdout(input)));
         let noted = Arc::clone(&lines);
         thread::spawn(move || {

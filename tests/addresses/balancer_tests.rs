@@ -23,8 +23,8 @@ fn holders(lan: &Lan) -> Vec<(Client, String)> {
     let hold = |_| {
         let mut worker = client(lan);
         worker.expect_prefix("put 0 0 600 1\r\nx", "INSERTED");
-        let reply = worker.ask("reserve").unwrap();
-        (worker, reply.split(' ').nth(1).unwrap().to_owned())
+        let reply = worker.ask("reserve").expect("an agent answers");
+        (worker, reply.split(' ').nth(1).expect("it has an id").to_owned())
     };
     (0..CONNECTIONS).map(hold).collect()
 }
@@ -45,11 +45,13 @@ fn expect_puts(lan: &Lan, reply: &str) {
 }
 
 fn drain(lan: &Lan, host: usize) {
-    lan.hosts[host].agent.as_ref().unwrap().signal(Signal::TERM);
+    lan.hosts[host].agent.as_ref().expect("it runs").signal(Signal::TERM);
 }
 
 fn wait_for_exit(lan: &mut Lan, host: usize) {
-    wait_until("the agent exits", PATIENCE, || lan.hosts[host].agent.as_mut().unwrap().has_ended());
+    wait_until("the agent exits", PATIENCE, || {
+        lan.hosts[host].agent.as_mut().expect("it was started").has_ended()
+    });
 }
 
 fn outlasts_an_outage_and_a_full_queue(lan: &mut Lan) {
@@ -65,7 +67,9 @@ fn outlasts_an_outage_and_a_full_queue(lan: &mut Lan) {
     finish(workers);
 
     let workers = holders(lan);
-    MEMBERS.iter().for_each(|host| lan.hosts[*host].member.as_ref().unwrap().signal(Signal::USR1));
+    MEMBERS
+        .iter()
+        .for_each(|host| lan.hosts[*host].member.as_ref().expect("it runs").signal(Signal::USR1));
     sleep(REACTION / 2);
     expect_puts(lan, "DRAINING");
     for _ in 0..CONNECTIONS {

@@ -91,16 +91,17 @@ impl Lan {
     }
 
     pub(super) fn connect(&self, address: &str) -> Option<Client> {
-        let (namespace, address) = (self.namespace(APP), address.parse().unwrap());
+        let (namespace, address) =
+            (self.namespace(APP), address.parse().expect("it is an address"));
         let connect = move || enter_network(&namespace).and_then(|()| Client::to(address)).ok();
-        thread::spawn(connect).join().unwrap()
+        thread::spawn(connect).join().expect("connecting does not panic")
     }
 
     /// The hosts that have the floating address.
     pub(super) fn holders(&self) -> Vec<usize> {
         let shown = |host| {
             let output = Command::new("ip").args(["-n", &self.namespace(host), "address"]).output();
-            String::from_utf8(output.unwrap().stdout).unwrap()
+            String::from_utf8(output.expect("ip runs").stdout).expect("it prints text")
         };
         MEMBERS.into_iter().filter(|host| shown(*host).contains(FLOATING)).collect()
     }
@@ -137,8 +138,9 @@ impl Lan {
 
     /// Starts a command of this host's machine, with its output in the file `log`.
     pub(super) fn spawn(&self, host: usize, command: &mut Command, log: &str) -> Group {
-        let log = File::create(self.hosts[host].machine.path(log)).unwrap();
-        Group::start(command.stdout(log.try_clone().unwrap()).stderr(log))
+        let log =
+            File::create(self.hosts[host].machine.path(log)).expect("the directory is writable");
+        Group::start(command.stdout(log.try_clone().expect("descriptors are left")).stderr(log))
     }
 
     pub(super) fn log(&self, host: usize, name: &str) -> String {
@@ -148,7 +150,8 @@ impl Lan {
     /// Plugs a host's cable into the switch, or pulls it. The host keeps its carrier, as it does behind a hypervisor.
     pub(super) fn set_plugged(&self, host: usize, is_plugged: bool) {
         let master = if is_plugged { "master switch" } else { "nomaster" };
-        ip(&format!("-n {} link set port{host} {master}", self.name)).unwrap();
+        ip(&format!("-n {} link set port{host} {master}", self.name))
+            .expect("the namespaces exist");
     }
 
     /// Drops the packets between a host and the other members without an error, or stops doing so.
@@ -158,13 +161,14 @@ impl Lan {
             let (verb, nobody) =
                 if is_cut { ("replace", "lladdr 02:00:00:00:00:99") } else { ("del", "") };
             let (from, to) = (self.namespace(from), address(to));
-            ip(&format!("-n {from} neighbor {verb} {to} dev eth0 {nobody}")).unwrap();
+            ip(&format!("-n {from} neighbor {verb} {to} dev eth0 {nobody}"))
+                .expect("the namespaces exist");
         }
     }
 
     fn connect_hosts(&mut self) {
         let switch = self.name.clone();
-        ip(&format!("-n {switch} link add switch up type bridge")).unwrap();
+        ip(&format!("-n {switch} link add switch up type bridge")).expect("the namespaces exist");
         for host in 0..=APP {
             let own = self.namespace(host);
             let mut machine = Machine::new();
@@ -179,7 +183,7 @@ impl Lan {
                 format!("-n {own} link set eth0 up"),
                 format!("-n {own} link set lo up"),
             ] {
-                ip(&line).unwrap();
+                ip(&line).expect("the namespaces exist");
             }
         }
     }
@@ -193,12 +197,20 @@ impl Lan {
     /// Its scripts run as `nobody`, who may be unable to reach the program where it was built.
     fn start_keepalived(&mut self, host: usize) {
         let machine = &self.hosts[host].machine;
-        let (built, program) = (Target::Beanpole.program().unwrap(), machine.path("program"));
-        fs::hard_link(&built, &program).or_else(|_| fs::copy(&built, &program).map(drop)).unwrap();
-        fs::set_permissions(machine.path(""), fs::Permissions::from_mode(0o711)).unwrap();
+        let (built, program) =
+            (Target::Beanpole.program().expect("it was built"), machine.path("program"));
+        fs::hard_link(&built, &program)
+            .or_else(|_| fs::copy(&built, &program).map(drop))
+            .expect("it can be copied");
+        fs::set_permissions(machine.path(""), fs::Permissions::from_mode(0o711))
+            .expect("it is ours");
         let text = include_str!("../../packaging/keepalived.conf");
         let config = machine.path("keepalived.conf");
-        fs::write(&config, text.replace("/usr/bin/beanpole", program.to_str().unwrap())).unwrap();
+        fs::write(
+            &config,
+            text.replace("/usr/bin/beanpole", program.to_str().expect("it is text")),
+        )
+        .expect("the directory is writable");
         let mut command = machine.program(Path::new("keepalived"));
         command.args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp", "-f"]).arg(config);
         command.arg("-p").arg(machine.path("main.pid")).arg("-r").arg(machine.path("vrrp.pid"));
@@ -239,7 +251,7 @@ impl Group {
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        let group = Pid::from_raw(self.0.pid().cast_signed()).unwrap();
+        let group = Pid::from_raw(self.0.pid().cast_signed()).expect("it is a pid");
         // It may have ended by itself.
         let _ = kill_process_group(group, signal);
     }

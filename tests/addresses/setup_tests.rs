@@ -24,14 +24,15 @@ fn start_member(host: &Machine, command: &str, rest: &str) -> Process {
 }
 
 fn start_agent(host: &Machine, flags: &str) -> Process {
-    let log = File::create(host.path("agent.log")).unwrap();
-    let agent = Process::logging(&mut host.command(&format!("agent {flags}")), log).unwrap();
+    let log = File::create(host.path("agent.log")).expect("the directory is writable");
+    let agent = Process::logging(&mut host.command(&format!("agent {flags}")), log)
+        .expect("it can be started");
     wait_for_log(|| agent_log(host), "connected to a member");
     agent
 }
 
 fn agent_log(host: &Machine) -> String {
-    fs::read_to_string(host.path("agent.log")).unwrap()
+    fs::read_to_string(host.path("agent.log")).expect("it was started")
 }
 
 fn client(host: &Machine) -> Client {

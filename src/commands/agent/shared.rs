@@ -1,6 +1,5 @@
 //! Sets up the shared agent of a member's host. It is an ordinary agent, whose state directory also has its line.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use crate::commands::exit::say_now;
 use beanpole_config::{DeclaredSharedAgent, SharedAgent, read_shared_agent, shell_word};
 use beanpole_setup::{
     DeclaredAccess, Layout, MemberAddress, Profile, Service, SetupError, admit_shared_agent,
-    read_state, state_dir, write_state,
+    clear_state, read_state, state_dir, write_state,
 };
 
 /// The files beside the profile: the line, and for a declared agent, its peers and its secret.
@@ -114,7 +113,7 @@ impl SharedHost {
             }
             None if self.dir.join(PEERS).exists() => {
                 Service::AGENT.disable()?;
-                self.clear()
+                clear_state(&self.dir)
             }
             _ => Ok(()),
         }
@@ -125,17 +124,6 @@ impl SharedHost {
         let before = self.saved().ok().flatten();
         write_state(&self.dir, LINE, &agent.to_string())?;
         Ok(!before.is_some_and(|it| it.has_port_of(agent)))
-    }
-
-    fn clear(&self) -> Result<(), SetupError> {
-        let remove =
-            || self.dir.read_dir()?.try_for_each(|entry| std::fs::remove_file(entry?.path()));
-        match remove() {
-            Err(source) if source.kind() != ErrorKind::NotFound => {
-                Err(SetupError::File { what: "empty", path: self.dir.clone(), source })
-            }
-            _ => Ok(()),
-        }
     }
 
     /// That agent's applications would lose their address and their permissions.

@@ -10,8 +10,9 @@ mod volume;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use nix::unistd::{User, getegid, geteuid};
+use nix::unistd::{User, geteuid};
 
+pub(super) use self::volume::adoption_advice;
 use self::volume::{Volume, mount_points};
 use super::exit::{EXIT_DATA_DIR, Step, end, usage};
 use beanpole_config::Config;
@@ -19,9 +20,6 @@ use beanpole_system::shell::word;
 
 /// `packaging/image` sets it. The prefix `BEANPOLE_` is for settings.
 const VARIABLE: &str = "IN_BEANPOLE_IMAGE";
-
-/// The image's own volume.
-const DEFAULT_DIR: &str = "/var/lib/beanpole";
 
 pub(super) fn is_in_image() -> bool {
     std::env::var_os(VARIABLE).is_some()
@@ -70,15 +68,6 @@ pub(super) fn prepare(config: &mut Config, is_named: bool) -> Step {
     }
     locate(config);
     Ok(())
-}
-
-/// Tells the user to run [`adopt`] on `dir`, for the user of this process.
-pub(super) fn adoption_advice(dir: &Path, flags: &str) -> String {
-    let words = format!("adopt {} {} {}{flags}", word(dir.display()), geteuid(), getegid());
-    format!(
-        "Run `docker compose run --rm --user 0 --entrypoint beanpole SERVICE {words}` once, and start again. Without \
-         Compose, run `docker run --rm --user 0 --volumes-from CONTAINER IMAGE {words}`"
-    )
 }
 
 /// `None` outside of the image, and for a member or a server without a data directory.

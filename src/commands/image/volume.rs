@@ -3,20 +3,23 @@
 //! The layout is that of the Debian package's wrapper: the binlog stays unchanged, and the queue is in a subdirectory, so
 //! that it is on the same volume.
 
-use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, stdout};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-use nix::unistd::{Gid, Uid};
+use nix::unistd::{Gid, Uid, getegid, geteuid};
 use rustix::fs::{Access, access};
 
-use super::{DEFAULT_DIR, adoption_advice};
 use crate::commands::exit::{EXIT_DATA_DIR, Step, data_dir_status, end};
 use crate::commands::import::import_failed;
 use beanpole_config::JOB_SIZE_MAX_LIMIT;
 use beanpole_migration::import::{ImportError, Order};
+use beanpole_system::disk::{Disk, RealDisk, replace_file, set_mode};
 use beanpole_system::named_path;
+use beanpole_system::shell::word;
+
+/// The image's own volume.
+const DEFAULT_DIR: &str = "/var/lib/beanpole";
 
 const SUBDIRECTORY: &str = "beanpole";
 
@@ -39,12 +42,14 @@ impl Volume {
     /// The mount point if it has a binlog or cannot be read. Otherwise, a directory in it that has a binlog.
     pub(super) fn with_possible_binlog(mount_point: PathBuf) -> Option<Self> {
         let top = Self(mount_point);
-        match fs::read_dir(&top.0) {
+        match RealDisk.list(&top.0) {
             Err(error) => (error.kind() == ErrorKind::PermissionDenied).then_some(top),
             Ok(_) if top.has_binlog() => Some(top),
-            Ok(entries) => {
-                entries.flatten().take(ENTRIES_MAX).map(|it| Self(it.path())).find(Self::has_binlog)
-            }
+            Ok(entries) => entries
+                .iter()
+                .take(ENTRIES_MAX)
+                .map(|it| Self(top.0.join(it)))
+                .find(Self::has_binlog),
         }
     }
 
@@ -116,8 +121,9 @@ impl Volume {
     /// Records that the binlog, as it is now, need not be imported again.
     pub(super) fn mark_binlog(&self) -> Step {
         let data_dir = self.data_dir();
-        create_private_dir(&data_dir)
-            .and_then(|()| write_mark(&data_dir.join(IMPORT_MARK)))
+        RealDisk
+            .create_dir(&data_dir)
+            .and_then(|()| replace_file(&RealDisk, &data_dir, IMPORT_MARK, b""))
             .map_err(|error| cannot("write to", &data_dir, &error))
     }
 
@@ -127,7 +133,7 @@ impl Volume {
         if !self.has_data_at_top() && self.0 != Path::new(DEFAULT_DIR) {
             named_path::check(&self.0).map_err(|error| cannot("create", &self.0, &error))?;
             let inner = self.0.join(SUBDIRECTORY);
-            create_private_dir(&inner).map_err(|error| cannot("create", &inner, &error))?;
+            RealDisk.create_dir(&inner).map_err(|error| cannot("create", &inner, &error))?;
         }
         self.import(skips_damaged)?;
         let data_dir = self.data_dir();
@@ -147,20 +153,25 @@ impl Volume {
     /// MySQL has such names too, but with leading zeros.
     fn binlog_files(&self) -> impl Iterator<Item = PathBuf> {
         let is_number = |it: &str| !it.starts_with('0') && it.parse::<u32>().is_ok();
-        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
-        entries.map(|it| it.path()).filter(move |path| {
-            let name = path.file_name().and_then(|it| it.to_str());
-            name.and_then(|it| it.strip_prefix("binlog.")).is_some_and(is_number)
-        })
+        let names = RealDisk.list(&self.0).unwrap_or_default().into_iter();
+        names
+            .filter(move |it| it.strip_prefix("binlog.").is_some_and(is_number))
+            .map(|it| self.0.join(it))
     }
+}
+
+/// Tells the user to run `adopt` on `dir`, for the user of this process.
+pub(in crate::commands) fn adoption_advice(dir: &Path, flags: &str) -> String {
+    let words = format!("adopt {} {} {}{flags}", word(dir.display()), geteuid(), getegid());
+    format!(
+        "Run `docker compose run --rm --user 0 --entrypoint beanpole SERVICE {words}` once, and start again. Without \
+         Compose, run `docker run --rm --user 0 --volumes-from CONTAINER IMAGE {words}`"
+    )
 }
 
 /// The container's volumes and bind mounts.
 pub(super) fn mount_points() -> Vec<PathBuf> {
-    let table = fs::read("/proc/self/mounts").unwrap_or_default();
-    let table = String::from_utf8_lossy(&table);
-    let points = table.lines().filter_map(|line| line.split(' ').nth(1));
-    let points = points.map(|it| PathBuf::from(it.replace("\\040", " ")));
+    let points = named_path::mounted().unwrap_or_default().into_iter();
     let is_system = |path: &Path| SYSTEM_DIRS.iter().any(|it| path.starts_with(it));
     points.filter(|it| it.parent().is_some() && !is_system(it) && it.is_dir()).collect()
 }
@@ -169,27 +180,19 @@ fn has_identity(dir: &Path) -> bool {
     dir.join("identity").exists()
 }
 
-fn create_private_dir(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)
-}
-
-fn write_mark(path: &Path) -> io::Result<()> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?.sync_all()
-}
-
 /// Adds these bits to the mode of `dir`, unless it belongs to `user`.
 fn add_mode(dir: &Path, bits: u32, user: Uid) -> io::Result<()> {
     let metadata = dir.metadata()?;
     if metadata.uid() == user.as_raw() || metadata.mode() & bits == bits {
         return Ok(());
     }
-    fs::set_permissions(dir, Permissions::from_mode(metadata.mode() | bits))
+    set_mode(dir, metadata.mode() & 0o7777 | bits)
 }
 
 /// Follows no links. A directory comes after its entries, so that a server refuses it until all of them are done.
 fn give(path: &Path, uid: Uid, gid: Gid) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), uid, gid))?;
+        RealDisk.list(path)?.iter().try_for_each(|name| give(&path.join(name), uid, gid))?;
     }
     lchown(path, Some(uid.as_raw()), Some(gid.as_raw()))
 }

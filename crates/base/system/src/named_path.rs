@@ -42,7 +42,7 @@ pub fn check(path: &Path) -> io::Result<()> {
 /// `path` is at or below an entry of `/etc/fstab` that is not mounted.
 pub fn require_mounted(path: &Path) -> io::Result<()> {
     let listed = mount_points("/etc/fstab").unwrap_or_default();
-    let Some(mounted) = mount_points("/proc/self/mounts") else { return Ok(()) };
+    let Some(mounted) = mounted() else { return Ok(()) };
     let path = resolved(path);
     // Mounted entries are not resolved, because the server of an unrelated one may hang.
     let others = listed.iter().filter(|it| !mounted.contains(it)).map(|it| resolved(it));
@@ -52,6 +52,11 @@ pub fn require_mounted(path: &Path) -> io::Result<()> {
         let point = point.display();
         Err(io::Error::other(format!("{point} is in /etc/fstab, but is not mounted: mount it")))
     })
+}
+
+/// The places at which this process sees a file system mounted; `None` if the kernel does not tell.
+pub fn mounted() -> Option<Vec<PathBuf>> {
+    mount_points("/proc/self/mounts")
 }
 
 /// The absolute path without links, as far as it exists.

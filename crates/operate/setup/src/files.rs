@@ -103,6 +103,17 @@ pub fn write_state(dir: &Path, name: &str, line: &str) -> Result<(), SetupError>
     }
 }
 
+/// Removes all files of a state directory.
+///
+/// # Errors
+///
+/// It cannot be read, or a file cannot be removed.
+pub fn clear_state(dir: &Path) -> Result<(), SetupError> {
+    let (names, dir) =
+        (RealDisk.list(dir).map_err(cannot("read", dir))?, Directory(dir.to_owned()));
+    names.iter().try_for_each(|name| dir.remove(name))
+}
+
 pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
     found(read_small_file(path, FILE_BYTES_MAX).and_then(|file| text_of(&file.bytes)), path)
 }

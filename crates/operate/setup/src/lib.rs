@@ -37,7 +37,9 @@ pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
 pub use error::SetupError;
-pub use files::{check_new_dir, create_dir, read_state, replace_private, state_dir, write_state};
+pub use files::{
+    check_new_dir, clear_state, create_dir, read_state, replace_private, state_dir, write_state,
+};
 pub use hidden_arguments::hide_secret_arguments;
 #[cfg(any(test, feature = "model"))]
 pub use host::model;
