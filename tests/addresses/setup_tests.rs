@@ -72,6 +72,20 @@ fn a_shared_agent_has_its_permissions_and_outlives_its_member() {
 }
 
 #[test]
+fn an_existing_member_gets_a_shared_agent_later() {
+    let ((first, _first), host) = (Machine::created(""), Machine::new());
+    let share = || {
+        let mut command = host.command("agent --shared");
+        run_to_end(command.arg(line(&host, "from=127.0.0.1 put=*"))).unwrap()
+    };
+    assert!(share().stderr.contains("has no member"));
+    let _member = host.join(&first, "");
+    assert!(share().stderr.contains(SHARED));
+    let _agent = start_agent(&host, "");
+    client(&host).expect("put 0 0 60 1\r\nx", "INSERTED 1");
+}
+
+#[test]
 fn a_reinstalled_host_takes_over_the_name_of_its_shared_agent() {
     let ((first, _first), host) = (Machine::created(""), Machine::new());
     let join = || format!("join {}", first.invite(MEMBER));

@@ -119,6 +119,10 @@ pub(super) struct Arguments {
     #[command(flatten)]
     declared: DeclaredArguments,
 
+    /// On a running member, add or change its shared agent, as `--shared-agent` of `cluster create` and `join` does
+    #[arg(long, value_name = "'ADDRESS from=NETWORK,.. PERMISSION..'", value_parser = SharedAgent::read, exclusive = true)]
+    shared: Option<SharedAgent>,
+
     /// Be the shared agent of this declaration. On a host with systemd, the unit beanpole-member runs this for you
     #[arg(long, value_name = "FILE", value_parser = path_parser(), conflicts_with_all = MANUAL,
           conflicts_with_all = ["join", "peers", "listen"])]
@@ -221,6 +225,9 @@ impl Arguments {
     }
 
     fn start(&self) -> Result<(), AgentError> {
+        if let Some(agent) = &self.shared {
+            return Ok(SharedHost::start_on_member(agent)?);
+        }
         logging::start(u8::from(self.verbose), self.log_format.unwrap_or(LogFormat::Text));
         let host = self.host()?;
         let is_service = host.as_ref().is_some_and(|it| it.is_service);

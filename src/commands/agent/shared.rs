@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use crate::commands::connection::block_on;
 use crate::commands::exit::say_now;
-use beanpole_config::{DeclaredSharedAgent, SharedAgent, read_shared_agent, shell_word};
+use beanpole_config::{
+    DeclaredSharedAgent, PORT_DEFAULT, SharedAgent, read_shared_agent, shell_word,
+};
 use beanpole_setup::{
     DeclaredAccess, Layout, MemberAddress, Profile, Service, SetupError, admit_shared_agent,
     clear_state, read_state, state_dir, write_state,
@@ -36,12 +38,30 @@ impl SharedHost {
         host.require_no_other_agent().map(|()| host)
     }
 
+    /// Like [`Self::start_created`], for the member of this host.
+    pub(super) fn start_on_member(agent: &SharedAgent) -> Result<(), SetupError> {
+        let layout = Layout::of_member(None, None, false)?;
+        let Some(address) = Layout::address_of(&layout.data_dir) else {
+            return Err(SetupError::Invalid(format!(
+                "{} has no member: run this on a member's host, with sudo or as its user. For another data directory, \
+                 set BEANPOLE_DATA_DIR",
+                layout.data_dir.display()
+            )));
+        };
+        let address = MemberAddress::of_peer(&address, PORT_DEFAULT)?;
+        Self::beside(&layout)?.start_created((&layout, &address), agent)
+    }
+
     /// Lets the running member invite the agent, and starts that.
     pub(in crate::commands) fn start_created(
         &self,
         member: (&Layout, &MemberAddress),
         agent: &SharedAgent,
     ) -> Result<(), SetupError> {
+        if self.dir.join(PEERS).exists() {
+            let why = "the declaration manages this host's shared agent: change shared_agent there";
+            return Err(SetupError::Refused(why.to_owned()));
+        }
         // First, so that a repetition does not take the profile for another agent's.
         if self.saved().ok().flatten().is_none() {
             write_state(&self.dir, LINE, &agent.to_string())?;
