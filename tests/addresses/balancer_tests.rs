@@ -104,6 +104,12 @@ fn keepalived_moves_the_address_after_a_drain_and_not_back() {
     let Some(mut lan) = Lan::start(Way::Keepalived) else { return };
     sleep(REACTION / 2);
     let (before, workers) = (lan.holders(), holders(&lan));
+    // A standby that hears nobody takes the address, and must give it up again.
+    sleep(REACTION / 2);
+    let standby = MEMBERS.into_iter().rfind(|it| *it != before[0]).unwrap();
+    lan.set_plugged(standby, false);
+    sleep(Duration::from_millis(1200));
+    lan.set_plugged(standby, true);
     drain(&lan, before[0]);
     sleep(REACTION / 2);
     assert_eq!(lan.holders(), before);

@@ -81,6 +81,9 @@ fn an_existing_member_gets_a_shared_agent_later() {
     assert!(share().stderr.contains("has no member"));
     let _member = host.join(&first, "");
     assert!(share().stderr.contains(SHARED));
+    let token = first.invite(&format!("--agent wider --allow manage=* {MEMBER}"));
+    let refusal = host.run(&format!("agent --foreground --join {token}")).stderr;
+    assert!(refusal.contains("this host has a shared agent"), "{refusal}");
     let _agent = start_agent(&host, "");
     client(&host).expect("put 0 0 60 1\r\nx", "INSERTED 1");
 }

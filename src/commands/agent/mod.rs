@@ -19,6 +19,7 @@ use sd_notify::NotifyState;
 use self::fail_after::FailAfter;
 use self::port::Port;
 pub(super) use self::shared::SharedHost;
+use self::shared::warn_of_enabled_servers;
 use self::stopping::stop_requests;
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
@@ -278,12 +279,7 @@ impl Arguments {
                 }
             });
             print(&Service::AGENT.status_line());
-            if let Some(units) = Service::stopped_but_enabled_servers() {
-                say_now(&format!(
-                    "warning: another queue server is stopped, but can take the agent's port at the next boot. Run \
-                     `systemctl disable {units}`"
-                ));
-            }
+            warn_of_enabled_servers();
         } else {
             print("The running agent takes the new credentials within seconds.\n");
             if before != FailAfter::saved_in(dir).ok() {
@@ -345,6 +341,7 @@ impl Arguments {
         let homeless = "there is no home directory: pass --state-dir DIR";
         let dir = |why| host.map(|it| it.dir.clone()).ok_or_else(|| invalid(why));
         if let Some(token) = &self.join {
+            host.map(SharedHost::require_no_shared_agent).transpose()?;
             return Ok(Source::Token(dir(homeless)?, JoinToken::read(token, Role::Agent)?));
         }
         let saved = || host.map_or(Ok(None), SharedHost::declared_access);

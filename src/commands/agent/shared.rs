@@ -18,6 +18,9 @@ const LINE: &str = "shared";
 const PEERS: &str = "declared-peers";
 const SECRET: &str = "declared-secret";
 
+const UNIT_DIR: &str = "/etc/beanpole";
+const UNIT_OPTIONS: &str = "agent.env";
+
 /// A declaration counts when two reads agree, because a file that is being written can be valid without its last lines.
 const READ_PAUSE: Duration = Duration::from_millis(500);
 const READS_MAX: u32 = 120;
@@ -69,7 +72,7 @@ impl SharedHost {
         let name = block_on(admit_shared_agent(member, &agent.allow, &self.dir))?;
         let has_moved = self.save(agent)?;
         if self.is_service && (has_moved || !Service::AGENT.is_active()) {
-            Service::AGENT.start(&self.dir)?;
+            self.start_unit()?;
         }
         let (listen, networks) = (&agent.listen, agent.networks());
         let runner = match self.is_service {
@@ -101,12 +104,14 @@ impl SharedHost {
         Err(SetupError::Refused(format!("{} keeps changing", declaration.display())))
     }
 
-    /// Saves what an agent needs of a declaration, whose other secrets it must not have. Returns whether its port is new.
+    /// Saves what an agent needs of a declaration, whose other secrets it must not have. Returns whether the agent
+    /// has to be restarted: its port is new, or it has a token from before the cluster was declared.
     pub(super) fn declare(&self, declared: &DeclaredSharedAgent) -> Result<bool, SetupError> {
         self.require_no_other_agent()?;
+        let was_declared = self.dir.join(PEERS).exists();
         write_state(&self.dir, PEERS, &declared.peers.join("\n"))?;
         write_state(&self.dir, SECRET, &declared.secret)?;
-        self.save(&declared.agent)
+        Ok(self.save(&declared.agent)? || !was_declared)
     }
 
     /// The line of the shared agent in this directory, if it has one.
@@ -125,11 +130,27 @@ impl SharedHost {
         DeclaredAccess::new(peers, self.dir.join(SECRET)).map(Some)
     }
 
+    /// The networks of a shared agent must not get the permissions of another token.
+    pub(super) fn require_no_shared_agent(&self) -> Result<(), SetupError> {
+        if !self.dir.join(LINE).exists() {
+            return Ok(());
+        }
+        Err(SetupError::Refused(format!(
+            "this host has a shared agent, which needs no invitation. To repair it, use --shared. To replace it with a \
+             local agent, stop it, and delete the files in {}/",
+            self.dir.display()
+        )))
+    }
+
+    fn start_unit(&self) -> Result<(), SetupError> {
+        Service::AGENT.start(&self.dir).map(|()| warn_of_enabled_servers())
+    }
+
     /// A unit that is merely stopped stays so, because an operator may have moved a floating address away.
     fn apply(&self, declared: Option<&DeclaredSharedAgent>) -> Result<(), SetupError> {
         match declared {
             Some(declared) if self.declare(declared)? || !Service::AGENT.is_enabled() => {
-                Service::AGENT.start(&self.dir)
+                self.start_unit()
             }
             None if self.dir.join(PEERS).exists() => {
                 Service::AGENT.disable()?;
@@ -148,21 +169,43 @@ impl SharedHost {
 
     /// That agent's applications would lose their address and their permissions.
     fn require_no_other_agent(&self) -> Result<(), SetupError> {
+        if self.is_service && unit_has_own_target()? {
+            return Err(SetupError::Refused(format!(
+                "{UNIT_DIR}/{UNIT_OPTIONS} describes another agent than the shared one: remove its address and its members there"
+            )));
+        }
         let has_agent =
             Profile::exists(&self.dir) || self.is_service && Service::AGENT.is_enabled();
         if !has_agent || self.dir.join(LINE).exists() {
             return Ok(());
         }
-        let step = match self.is_service {
-            true => {
-                "run `systemctl disable --now beanpole-agent`, remove its address and members from /etc/beanpole/agent.env,"
-            }
-            false => "stop it,",
+        let step = if self.is_service {
+            "run `systemctl disable --now beanpole-agent`"
+        } else {
+            "stop it"
         };
         Err(SetupError::Refused(format!(
-            "this host already has an agent, which the shared agent would replace. To allow that, {step} and delete the \
+            "this host already has an agent, which the shared agent would replace. To allow that, {step}, and delete the \
              files in {}/",
             self.dir.display()
         )))
     }
+}
+
+pub(super) fn warn_of_enabled_servers() {
+    if let Some(units) = Service::stopped_but_enabled_servers() {
+        say_now(&format!(
+            "warning: another queue server is stopped, but can take the agent's port at the next boot. Run \
+             `systemctl disable {units}`"
+        ));
+    }
+}
+
+/// Whether the unit's options would override the line.
+fn unit_has_own_target() -> Result<bool, SetupError> {
+    let text = read_state(UNIT_DIR.as_ref(), UNIT_OPTIONS)?.unwrap_or_default();
+    let mut lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
+    Ok(lines.any(|line| {
+        ["MEMBERS=", "--members", "--peers", "--listen"].iter().any(|it| line.contains(it))
+    }))
 }

@@ -39,18 +39,20 @@ impl Volume {
         Self(dir)
     }
 
-    /// The mount point if it has a binlog or cannot be read. Otherwise, a directory in it that has a binlog.
+    /// The mount point, or else a directory in it, that has a binlog or cannot be read.
     pub(super) fn with_possible_binlog(mount_point: PathBuf) -> Option<Self> {
-        let top = Self(mount_point);
-        match RealDisk.list(&top.0) {
-            Err(error) => (error.kind() == ErrorKind::PermissionDenied).then_some(top),
-            Ok(_) if top.has_binlog() => Some(top),
-            Ok(entries) => entries
-                .iter()
-                .take(ENTRIES_MAX)
-                .map(|it| Self(top.0.join(it)))
-                .find(Self::has_binlog),
-        }
+        let names = RealDisk.list(&mount_point).unwrap_or_default();
+        let below = names
+            .iter()
+            .filter(|it| *it != "lost+found")
+            .take(ENTRIES_MAX)
+            .map(|it| mount_point.join(it));
+        let is_unreadable = |dir: &Path| {
+            dir.is_dir()
+                && RealDisk.list(dir).is_err_and(|it| it.kind() == ErrorKind::PermissionDenied)
+        };
+        let mut dirs = [mount_point.clone()].into_iter().chain(below).map(Self);
+        dirs.find(|it| it.has_binlog() || is_unreadable(&it.0))
     }
 
     pub(super) fn path(&self) -> &Path {
