@@ -168,15 +168,12 @@ impl Arguments {
         })
     }
 
-    /// A host that DHCP names is `localhost` early in its boot.
     fn member(&self, declaration: &Declaration) -> Step<DeclaredMember> {
-        let name =
-            rustix::system::uname().nodename().to_string_lossy().replace("(none)", "localhost");
-        let typed = self.address.as_ref().filter(|it| !it.is_empty());
-        let address =
-            MemberAddress::of_peer(typed.unwrap_or(&name), PORT_DEFAULT).map_err(usage)?;
+        let known = known_address(self.address.as_deref());
+        let is_unnamed = known.is_none();
+        let address = MemberAddress::of_peer(&known.unwrap_or_else(host_name), PORT_DEFAULT)
+            .map_err(usage)?;
         let mut member = DeclaredMember::at(self.data_dir.clone(), address).map_err(unusable)?;
-        let is_unnamed = typed.is_none() && name.split('.').next() == Some("localhost");
         if is_unnamed && !declaration.peers.contains(&member.address.member()) {
             let why =
                 "this host has no name yet: wait for it, or pass --address (ADDRESS= for the unit)";
@@ -279,6 +276,16 @@ impl Arguments {
         tracing::warn!(target: "beanpole", "{fate}: exiting, and starting over at the next start");
         Err(ExitCode::from(EXIT_RESTART))
     }
+}
+
+/// The value of `--address`, or else the host's name. `None` early in the boot of a host that DHCP names.
+pub(super) fn known_address(typed: Option<&str>) -> Option<String> {
+    let typed = typed.filter(|it| !it.is_empty()).map(str::to_owned);
+    typed.or_else(|| Some(host_name()).filter(|it| it.split('.').next() != Some("localhost")))
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().replace("(none)", "localhost")
 }
 
 /// A running member keeps its last valid tokens after a wrong edit of their file, but a start refuses that file.

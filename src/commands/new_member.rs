@@ -68,8 +68,8 @@ impl MemberArguments {
         let address = MemberAddress::new(&self.address, port.unwrap_or(PORT_DEFAULT))?;
         self.check(&layout)?;
         confirm_member(&layout, self.foreground)?;
-        if self.shared_agent.is_some() {
-            SharedHost::beside(&layout)?;
+        if let Some(agent) = &self.shared_agent {
+            SharedHost::beside((&layout, &address), agent)?;
         }
         if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {
             say_now(
@@ -136,7 +136,7 @@ pub(super) fn share(
     address: &MemberAddress,
 ) -> Result<(), SetupError> {
     let Some(agent) = agent else { return Ok(()) };
-    SharedHost::beside(layout)?.start_created((layout, address), &agent)
+    SharedHost::beside((layout, address), &agent)?.start_created((layout, address), &agent)
 }
 
 /// Starts the systemd unit, if the member has one. `finish` gets the lock once the server runs.

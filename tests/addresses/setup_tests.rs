@@ -74,13 +74,15 @@ fn a_shared_agent_has_its_permissions_and_outlives_its_member() {
 #[test]
 fn an_existing_member_gets_a_shared_agent_later() {
     let ((first, _first), host) = (Machine::created(""), Machine::new());
-    let share = || {
-        let mut command = host.command("agent --shared");
-        run_to_end(command.arg(line(&host, "from=127.0.0.1 put=*"))).unwrap()
-    };
-    assert!(share().stderr.contains("has no member"));
+    let share = |line: &str| run_to_end(host.command("agent --shared").arg(line)).unwrap().stderr;
+    let usual = line(&host, "from=127.0.0.1 put=*");
+    assert!(share(&usual).contains("has no member"));
     let _member = host.join(&first, "");
-    assert!(share().stderr.contains(SHARED));
+    assert!(share(&format!("{usual} work=*")).contains(SHARED));
+    assert!(share(&usual).contains("does not have: work=*"));
+    assert!(share("192.0.2.1:11300 from=10.0.0.0/8 put=*").contains("cannot listen on 192.0.2.1"));
+    let taken = format!("0.0.0.0:{} from=10.0.0.0/8 put=*", host.port + 90);
+    assert!(share(&taken).contains("the member itself uses port"));
     let token = first.invite(&format!("--agent wider --allow manage=* {MEMBER}"));
     let refusal = host.run(&format!("agent --foreground --join {token}")).stderr;
     assert!(refusal.contains("this host has a shared agent"), "{refusal}");
@@ -125,7 +127,7 @@ fn nothing_is_opened_without_the_option_and_no_other_agent_is_replaced() {
     let token = first.invite(&format!("--agent app --allow put=* {MEMBER}"));
     drop(start_agent(&host, &format!("--listen 127.0.0.1:0 --foreground --join {token}")));
     let (files, mut join) = (host.files(), host.command(&host.joining(&first)));
-    let ended = run_to_end(join.args(["--shared-agent", &line(&host, "from=::1 put=*")])).unwrap();
+    let ended = run_to_end(join.args(["--shared-agent", &line(&host, "from=127.0.0.1 put=*")])).unwrap();
     assert!(ended.stderr.contains("this host already has an agent"), "{ended:?}");
     assert_eq!(host.files(), files);
 }
@@ -178,6 +180,12 @@ fn one_line_of_a_declaration_is_enough_and_its_permissions_follow_the_file() {
     declare(&shared("put=*"));
     host.expect_harmless_refusal(&format!("{member} --check-config"), "networks are missing");
 
+    declare(&format!("shared_agent = '0.0.0.0:{} from=127.0.0.1 put=*'", host.port + 1));
+    host.expect_harmless_refusal(
+        &format!("{member} --check-config"),
+        "the member itself uses port",
+    );
+
     declare(&shared("from=127.0.0.1 put=mail"));
     let _member = host.start(&member, "ready, listening");
     drop(start_agent(&host, "--declaration cluster.toml --foreground"));
@@ -189,6 +197,9 @@ fn one_line_of_a_declaration_is_enough_and_its_permissions_follow_the_file() {
     client(&host).expect("use sms", "UNKNOWN_COMMAND");
     declare(&shared("from=127.0.0.1 put=*"));
     wait_for_reply(&host, "put 0 0 60 1\r\nx", "INSERTED");
+    declare(&format!("[tubes.mail]\n{}", shared("from=127.0.0.1 put=*")));
+    wait_for_log(|| host.log(), "above all tables (its last valid contents stay in force)");
+    client(&host).expect_prefix("put 0 0 60 1\r\nx", "INSERTED");
     declare("");
     wait_until("its access ends", PATIENCE, || probe(&host, "--ready").1 == "no-member\n");
 }

@@ -129,6 +129,10 @@ pub(super) struct Arguments {
           conflicts_with_all = ["join", "peers", "listen"])]
     declaration: Option<PathBuf>,
 
+    /// For the unit: this host, as the declaration's peer list has it
+    #[arg(long, value_name = "HOST[:PORT]", hide = true, requires = "declaration")]
+    address: Option<String>,
+
     /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
     /// or ~/.local/state/beanpole/agent)
     #[arg(long, value_name = "DIR", value_parser = path_parser(), conflicts_with_all = MANUAL)]
@@ -234,7 +238,7 @@ impl Arguments {
         let is_service = host.as_ref().is_some_and(|it| it.is_service);
         if let (Some(host), Some(declaration)) = (&host, &self.declaration) {
             if is_service {
-                return Ok(host.follow(declaration)?);
+                return Ok(host.follow(declaration, self.address.as_deref())?);
             }
             let missing = format!("{} has no shared_agent", declaration.display());
             let declared = read_shared_agent(declaration).and_then(|it| it.ok_or(missing));

@@ -1,10 +1,12 @@
 //! Sets up the shared agent of a member's host. It is an ordinary agent, whose state directory also has its line.
 
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::commands::connection::block_on;
 use crate::commands::exit::say_now;
+use crate::commands::member::known_address;
 use beanpole_config::{
     DeclaredSharedAgent, PORT_DEFAULT, SharedAgent, read_shared_agent, shell_word,
 };
@@ -32,8 +34,13 @@ pub(in crate::commands) struct SharedHost {
 }
 
 impl SharedHost {
-    /// The place for the agent of the member with this layout.
-    pub(in crate::commands) fn beside(layout: &Layout) -> Result<Self, SetupError> {
+    /// The place for this agent of a member, if it can run there.
+    pub(in crate::commands) fn beside(
+        (layout, address): (&Layout, &MemberAddress),
+        agent: &SharedAgent,
+    ) -> Result<Self, SetupError> {
+        agent.check_beside(address).map_err(SetupError::Invalid)?;
+        require_own_address(agent)?;
         let is_service = layout.is_service;
         let dir = if is_service { Some(Service::AGENT.dir()) } else { state_dir("agent") };
         let homeless = "there is no home directory for the shared agent: set XDG_STATE_HOME";
@@ -52,7 +59,7 @@ impl SharedHost {
             )));
         };
         let address = MemberAddress::of_peer(&address, PORT_DEFAULT)?;
-        Self::beside(&layout)?.start_created((&layout, &address), agent)
+        Self::beside((&layout, &address), agent)?.start_created((&layout, &address), agent)
     }
 
     /// Lets the running member invite the agent, and starts that.
@@ -69,12 +76,19 @@ impl SharedHost {
         if self.saved().ok().flatten().is_none() {
             write_state(&self.dir, LINE, &agent.to_string())?;
         }
-        let name = block_on(admit_shared_agent(member, &agent.allow, &self.dir))?;
+        let lost = block_on(admit_shared_agent(member, &agent.allow, &self.dir))?;
+        if !lost.is_empty() {
+            say_now(&format!(
+                "Removed the permissions that the line does not have: {}",
+                lost.join(" ")
+            ));
+        }
         let has_moved = self.save(agent)?;
         if self.is_service && (has_moved || !Service::AGENT.is_active()) {
             self.start_unit()?;
         }
-        let (listen, networks) = (&agent.listen, agent.networks());
+        let (name, listen, networks) =
+            (member.1.shared_agent_name(), &agent.listen, agent.networks());
         let runner = match self.is_service {
             true => "It runs as the systemd unit beanpole-agent.".to_owned(),
             false => format!(
@@ -87,10 +101,22 @@ impl SharedHost {
     }
 
     /// Makes the unit follow a declaration. It reads that again at the end, because systemd reports no change meanwhile.
-    pub(super) fn follow(&self, declaration: &Path) -> Result<(), SetupError> {
+    /// A host whose `address` is no longer among the peers has no shared agent.
+    pub(super) fn follow(
+        &self,
+        declaration: &Path,
+        address: Option<&str>,
+    ) -> Result<(), SetupError> {
+        let own = known_address(address)
+            .map(|it| MemberAddress::of_peer(&it, PORT_DEFAULT))
+            .transpose()?;
+        let is_listed = |it: &DeclaredSharedAgent| {
+            own.as_ref().is_none_or(|own| it.peers.contains(&own.member()))
+        };
         let (mut last, mut applied) = (None, None);
         for _ in 0..READS_MAX {
-            let read = read_shared_agent(declaration).map_err(SetupError::Invalid)?;
+            let read =
+                read_shared_agent(declaration).map_err(SetupError::Invalid)?.filter(is_listed);
             if applied.as_ref() == Some(&read) {
                 return Ok(());
             }
@@ -108,6 +134,7 @@ impl SharedHost {
     /// has to be restarted: its port is new, or it has a token from before the cluster was declared.
     pub(super) fn declare(&self, declared: &DeclaredSharedAgent) -> Result<bool, SetupError> {
         self.require_no_other_agent()?;
+        require_own_address(&declared.agent)?;
         let was_declared = self.dir.join(PEERS).exists();
         write_state(&self.dir, PEERS, &declared.peers.join("\n"))?;
         write_state(&self.dir, SECRET, &declared.secret)?;
@@ -199,6 +226,16 @@ pub(super) fn warn_of_enabled_servers() {
              `systemctl disable {units}`"
         ));
     }
+}
+
+/// Without this check, a working agent would be restarted for an address that it cannot bind.
+fn require_own_address(agent: &SharedAgent) -> Result<(), SetupError> {
+    let Ok(address) = agent.listen.parse::<SocketAddr>() else { return Ok(()) };
+    UdpSocket::bind((address.ip(), 0)).map(drop).map_err(|error| {
+        SetupError::Invalid(format!(
+            "the shared agent cannot listen on {address}: {error}. For a floating address, listen on 0.0.0.0"
+        ))
+    })
 }
 
 /// Whether the unit's options would override the line.

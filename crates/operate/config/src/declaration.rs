@@ -84,8 +84,8 @@ pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declar
 /// As [`read_declaration`], and its line is invalid.
 pub fn read_shared_agent(path: &Path) -> Result<Option<DeclaredSharedAgent>, String> {
     let shared = |file: File| {
-        let Some(line) = &file.shared_agent else { return Ok(None) };
-        let agent = SharedAgent::read(line).map_err(|why| format!("shared_agent: {why}"))?;
+        let Some(agent) = file.shared_agent() else { return Ok(None) };
+        let agent = agent.map_err(|why| format!("shared_agent: {why}"))?;
         let secret = secret_beside(path, &file.secret_file)?.for_shared_agent();
         Ok(Some(DeclaredSharedAgent { agent, peers: peers(&file.peers)?, secret }))
     };
@@ -155,6 +155,23 @@ impl File {
         Ok(declaration)
     }
 
+    /// A line that has slipped into a table is invalid, not absent, so that the running agents stay.
+    fn shared_agent(&self) -> Option<Result<SharedAgent, String>> {
+        const KEY: &str = "shared_agent";
+        let Some(line) = &self.shared_agent else {
+            let mut clients = self.agents.values().chain(self.operators.values());
+            let is_misplaced = clients.any(|it| it.get(KEY).is_some())
+                || self.tubes.values().any(|it| it.contains_key(KEY));
+            return is_misplaced
+                .then(|| Err("it belongs at the top of the file, above all tables".to_owned()));
+        };
+        Some(SharedAgent::read(line).and_then(|agent| {
+            let mut members =
+                self.peers.iter().flat_map(|it| MemberAddress::of_peer(it, PORT_DEFAULT));
+            members.try_for_each(|it| agent.check_beside(&it)).map(|()| agent)
+        }))
+    }
+
     /// Returns what is wrong with each invalid table.
     fn add_clients(
         &self,
@@ -176,7 +193,7 @@ impl File {
                 (format!("[{table}.{name}]"), name.as_str(), read(table, name, client))
             })
             .collect();
-        let shared = self.shared_agent.as_ref().map(|it| shared_client(it, &declaration.secret));
+        let shared = self.shared_agent().map(|it| shared_client(&it?, &declaration.secret));
         tables.extend(shared.map(|read| ("shared_agent".to_owned(), SHARED_NAME, read)));
         // Of two tables with one secret or name, the one that has just taken it is invalid.
         let is_new = |client: &DeclaredClient| {
@@ -216,9 +233,12 @@ impl File {
     }
 }
 
-fn shared_client(line: &str, of_members: &DeclaredSecret) -> Result<DeclaredClient, String> {
-    let (agent, secret) = (SharedAgent::read(line)?, of_members.for_shared_agent());
-    Ok(DeclaredClient::new(SHARED_NAME, DeclaredSecret::new(&secret)?, agent.allow.join(" ")))
+fn shared_client(
+    agent: &SharedAgent,
+    of_members: &DeclaredSecret,
+) -> Result<DeclaredClient, String> {
+    let secret = DeclaredSecret::new(&of_members.for_shared_agent())?;
+    Ok(DeclaredClient::new(SHARED_NAME, secret, agent.allow.join(" ")))
 }
 
 fn peers(typed: &[String]) -> Result<Vec<String>, String> {

@@ -1,12 +1,13 @@
 //! The line that describes a shared agent: the option `--shared-agent`, and the key `shared_agent` of a declaration.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
 use beanpole_server::access::Rights;
 use beanpole_server::address::read_listened;
+use beanpole_setup::MemberAddress;
 
 const EXAMPLE: &str = "'0.0.0.0:11300 from=10.0.0.0/24 put=* work=* look=*'";
 
@@ -28,7 +29,22 @@ impl SharedAgent {
     /// A text for people.
     pub fn read(line: &str) -> Result<Self, String> {
         Self::of_words(line.split_whitespace())
-            .map_err(|why| format!("{why}. Write all parts in one pair of quotes, as in {EXAMPLE}"))
+            .map_err(|why| format!("{why}. A whole line, with its quotes, looks like {EXAMPLE}"))
+    }
+
+    /// Refuses a port that would keep this member from starting.
+    ///
+    /// # Errors
+    ///
+    /// A text for people.
+    pub fn check_beside(&self, member: &MemberAddress) -> Result<(), String> {
+        let port = self.listen.rsplit(':').next().and_then(|it| it.parse().ok());
+        match port.filter(|port| member.ports().contains(port)) {
+            Some(port) => Err(format!(
+                "the member itself uses port {port}: give the shared agent another one"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Whether a client with this address is served.
@@ -78,6 +94,9 @@ impl SharedAgent {
             None => Err("the address is missing".to_owned()),
             Some(_) if networks.is_empty() => Err("the clients' networks are missing".to_owned()),
             Some(_) if allow.is_empty() => Err("the permissions are missing".to_owned()),
+            Some(listen) if is_ipv4(&listen) && networks.iter().any(|it| it.addr().is_ipv6()) => {
+                Err(format!("clients with IPv6 cannot reach {listen}: listen on [::] instead"))
+            }
             Some(listen) => Ok(Self { listen, networks, allow }),
         }
     }
@@ -90,11 +109,22 @@ impl fmt::Display for SharedAgent {
     }
 }
 
+fn is_ipv4(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok_and(|it| it.is_ipv4())
+}
+
 fn network(text: &str) -> Result<IpNet, String> {
-    let read = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    read.map_err(|_| {
-        format!("invalid network `{text}`: expected IP addresses or ADDRESS/BITS, separated by commas without spaces")
-    })
+    match text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
+        Ok(network) if network == network.trunc() => Ok(network),
+        // A lost digit, as in 10.0.0.0/2, would admit far more than was meant.
+        Ok(network) => Err(format!(
+            "`{text}` is not the first address of its network, {}: correct the address or the length",
+            network.trunc()
+        )),
+        Err(_) => Err(format!(
+            "invalid network `{text}`: expected IP addresses or ADDRESS/BITS, separated by commas without spaces"
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -103,7 +133,7 @@ mod tests {
 
     #[test]
     fn only_clients_of_the_named_networks_are_admitted() {
-        let line = " put=* from=10.0.0.7/24,192.0.2.1\t[::]:11300 FROM=fd00::/8 work=a,b\r\n";
+        let line = " put=* from=10.0.0.0/24,192.0.2.1\t[::]:11300 FROM=fd00::/8 work=a,b\r\n";
         let agent = SharedAgent::read(line).unwrap();
         assert_eq!(SharedAgent::read(&agent.to_string()).unwrap(), agent);
         assert_eq!(
@@ -133,6 +163,8 @@ mod tests {
             ("11300 from=10.0.0.0/8 put=*", "invalid address `11300`"),
             ("a:1 from=10.0.0.0/33 put=*", "invalid network `10.0.0.0/33`"),
             ("a:1 from=10.0.0.0/8, 10.1.0.0/16 put=*", "without spaces"),
+            ("a:1 from=10.0.0.0/2 put=*", "first address of its network, 0.0.0.0/2"),
+            ("0.0.0.0:1 from=fd00::/64 put=*", "listen on [::]"),
             ("a:1 from=app-1 put=*", "invalid network `app-1`"),
             ("a:1 form=10.0.0.0/8 put=*", "invalid permission `form="),
             ("a:1 from=10.0.0.0/8 put=* admin", "`admin` is neither"),

@@ -83,8 +83,13 @@ impl MemberAddress {
         self.with_port(&self.host, MEMBER_PORT_OFFSET)
     }
 
+    /// Its ports for TLS clients, metrics and members.
+    pub fn ports(&self) -> [u16; 3] {
+        [TLS_PORT_OFFSET, METRICS_PORT_OFFSET, MEMBER_PORT_OFFSET].map(|it| self.base_port + it)
+    }
+
     /// The name of the token of this host's shared agent.
-    pub(crate) fn shared_agent_name(&self) -> String {
+    pub fn shared_agent_name(&self) -> String {
         const USUAL_PORT: &str = ":11390";
         let member = self.member();
         let host = member.strip_suffix(USUAL_PORT).unwrap_or(&member);

@@ -14,7 +14,7 @@ use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 /// The invitation is used at once.
 const INVITATION_SECONDS: u32 = 300;
 
-/// Makes `dir` the profile of an agent with the permissions `allow`, and returns the name of its token. A profile that
+/// Makes `dir` the profile of an agent with the permissions `allow`, and returns those that it has lost. A profile that
 /// still works keeps its token, so that a repetition closes no connection.
 ///
 /// # Errors
@@ -24,7 +24,7 @@ pub async fn admit_shared_agent(
     (layout, address): (&Layout, &MemberAddress),
     allow: &[String],
     dir: &Path,
-) -> Result<String, SetupError> {
+) -> Result<Vec<String>, SetupError> {
     let name = address.shared_agent_name();
     let ask = async |request| ask_to_the_end(&layout.data_dir, &request, |_| {}).await;
     let attempt = async || {
@@ -35,9 +35,11 @@ pub async fn admit_shared_agent(
             all: false,
             is_dry_run: false,
         };
-        if let Reply::Access(AccessReply::PermissionsSet(_)) = ask(Request::Access(permit)).await? {
+        if let Reply::Access(AccessReply::PermissionsSet(plan)) =
+            ask(Request::Access(permit)).await?
+        {
             if has_token(dir, &name).await {
-                return Ok(());
+                return Ok(plan.lost);
             }
             // The token is that of an earlier host with this address.
             ask(Request::Access(AccessRequest::Revoke { name: name.clone() })).await?;
@@ -45,10 +47,9 @@ pub async fn admit_shared_agent(
         let invitation =
             NewInvitation::new(Role::Agent, Some((name, allow)), INVITATION_SECONDS, 1);
         let token = invitation.token(ask(invitation.request()).await?)?;
-        Profile::join(dir.to_owned(), &token, true).await.map(drop)
+        Profile::join(dir.to_owned(), &token, true).await.map(|_| Vec::new())
     };
-    Patience::FAILOVER.retry(if_refused_or_unanswered, attempt).await?;
-    Ok(name)
+    Patience::FAILOVER.retry(if_refused_or_unanswered, attempt).await
 }
 
 async fn has_token(dir: &Path, name: &str) -> bool {
