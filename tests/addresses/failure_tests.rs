@@ -19,9 +19,6 @@ const PRODUCER_MAX: Duration = Duration::from_secs(2);
 const PRODUCER_MAX_BY_PROBE: Duration = Duration::from_secs(5);
 const WORKER_MAX: Duration = Duration::from_secs(10);
 
-/// After a read timeout, pheanstalk 4 tries the same address of a list once more.
-const WORKER_MAX_WITH_LIST: Duration = Duration::from_secs(14);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     /// The member and the agent are killed, and the host runs on.
@@ -74,8 +71,9 @@ fn try_each_fault(way: Way) {
             let limit = if is_by_probe { PRODUCER_MAX_BY_PROBE } else { PRODUCER_MAX };
             // With a list, each request has to find out for itself that a host is down.
             let is_producer_late = way != Way::List && served_after.is_none_or(|it| it > limit);
-            let worker_max = if way == Way::List { WORKER_MAX_WITH_LIST } else { WORKER_MAX };
-            if is_producer_late || worker_pause > worker_max {
+            // pheanstalk 4 reconnects by itself after each read timeout, for as long as the host accepts connections.
+            let stays_with_host = (way, fault, library) == (Way::List, Frozen, "pheanstalk");
+            if is_producer_late || (worker_pause > WORKER_MAX && !stays_with_host) {
                 late.push((fault, library));
             }
         }
