@@ -40,7 +40,7 @@ describe() {
 # Copies the manual and the files that it links to, with the paths that they have in the repository.
 copy_manual() {
     mkdir -p "$1"
-    for page in ./*.md docs/*.md docs/internals/*.md; do
+    for page in ./*.md docs/*.md docs/*/*.md; do
         echo "$page"
         grep -o '](\([^):#]\+\)[)#]' "$page" | sed "s|^](\(.*\).\$|${page%/*}/\1|"
     done | xargs realpath --no-symlinks --relative-to=. | sort -u | xargs cp -R --dereference --parents --target-directory="$1"

@@ -109,7 +109,7 @@ jobs:
           pages=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME
           gh release create "$GITHUB_REF_NAME" beanpole* SHA256SUMS --repo "$GITHUB_REPOSITORY" --verify-tag \
             --title "beanpole $version" --notes-file - <<END
-          See [which file to install]($pages/docs/INSTALL.md#the-files-of-a-release), and the [changelog]($pages/CHANGELOG.md).
+          See [which file to install]($pages/docs/deploy/install.md#the-files-of-a-release), and the [changelog]($pages/CHANGELOG.md).
 
           - Image: \`$image:$version\`
           - Chart: \`oci://$image/charts/beanpole\`

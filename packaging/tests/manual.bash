@@ -138,7 +138,7 @@ packaged() {
     local host
     for host in "$@"; do
         fresh "$host"
-        page=docs/INSTALL.md run 'apt install ./beanpole'
+        page=docs/deploy/install.md run 'apt install ./beanpole'
     done
 }
 
@@ -146,7 +146,7 @@ packaged() {
 build_files() {
     local pattern
     for pattern in packaging/{build,archive,image}; do
-        page=docs/INSTALL.md find_command "$pattern"
+        page=docs/deploy/install.md find_command "$pattern"
         $command ${BEANPOLE_PROGRAM:+"$PROGRAM"} >"$LOG" 2>&1
     done
     rm -rf "$WORK/downloads"

@@ -55,7 +55,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
 /// Run a member of a cluster that forms and repairs itself from a peer list
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Start each host with the same declaration, in any order. See docs/DECLARED.md.\n\
+    after_help = "Start each host with the same declaration, in any order. See docs/deploy/declared.md.\n\
                   Exit status: as the server's, and 75 if the member starts over and has to be restarted."
 )]
 pub(super) struct Arguments {

@@ -140,7 +140,7 @@ fn server_command(layout: &Layout) -> String {
 
 fn previous_data(dir: &Path) -> String {
     format!(
-        "The previous data is in {}. Do not start a server on it. To return to it, see \"Undo a restore\" in docs/RECOVERY.md.",
+        "The previous data is in {}. Do not start a server on it. To return to it, see \"Undo a restore\" in docs/operate/recovery.md.",
         dir.display()
     )
 }

@@ -74,7 +74,7 @@ impl MemberArguments {
         if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {
             say_now(
                 "warning: with these paths, the unit beanpole is not used, and the server ends with this command. For \
-                 the unit, set data_dir in /etc/beanpole/config.toml instead: see Files in docs/REFERENCE.md.",
+                 the unit, set data_dir in /etc/beanpole/config.toml instead: see Files in docs/reference/settings.md.",
             );
         }
         Ok((HostLock::take(&layout)?, address))

@@ -192,7 +192,7 @@ impl Arguments {
         if let Some(address) = &plan.survivor {
             say_now(&format!(
                 "warning: a member of the backup's cluster is still running at {address}, and may have newer jobs. To \
-                 keep those, stop this host, and recover that member instead: see docs/RECOVERY.md."
+                 keep those, stop this host, and recover that member instead: see docs/operate/recovery.md."
             ));
         }
         let outcome =
@@ -232,7 +232,7 @@ impl Arguments {
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
                 "\nThe old members were at {}. This one is at {}. Invited hosts that are not listed above must \
-                 join again: see Restore in docs/RECOVERY.md.",
+                 join again: see Restore in docs/operate/recovery.md.",
                 old.join(", "),
                 address,
             );

@@ -247,7 +247,7 @@ pub(super) fn server_failed(error: &RunError) -> ExitCode {
         true => format!(". All files in the data directory must belong to the server's user. {}", ownership_advice()),
         false if is_damage(error) => {
             ". Keep this data directory. Replace a member while the others have a quorum. Otherwise, salvage the jobs \
-             with `beanpole recover --from DIR --to NEW`, which also finds those that a backup lacks. See docs/DAMAGE.md".to_owned()
+             with `beanpole recover --from DIR --to NEW`, which also finds those that a backup lacks. See docs/operate/damage.md".to_owned()
         }
         false => String::new(),
     };

@@ -1,4 +1,4 @@
-//! What unchanged libraries notice when the leader's host fails: the table of docs/ADDRESSES.md.
+//! What unchanged libraries notice when the leader's host fails: the table of docs/deploy/shared-agents.md.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Three members with shared agents and an application's host, on one switch. The addresses are those of docs/ADDRESSES.md,
+//! Three members with shared agents and an application's host, on one switch. The addresses are those of docs/deploy/shared-agents.md,
 //! so the packaged configurations run as they are.
 
 use std::fs::{self, File};

@@ -127,7 +127,8 @@ fn nothing_is_opened_without_the_option_and_no_other_agent_is_replaced() {
     let token = first.invite(&format!("--agent app --allow put=* {MEMBER}"));
     drop(start_agent(&host, &format!("--listen 127.0.0.1:0 --foreground --join {token}")));
     let (files, mut join) = (host.files(), host.command(&host.joining(&first)));
-    let ended = run_to_end(join.args(["--shared-agent", &line(&host, "from=127.0.0.1 put=*")])).unwrap();
+    let ended =
+        run_to_end(join.args(["--shared-agent", &line(&host, "from=127.0.0.1 put=*")])).unwrap();
     assert!(ended.stderr.contains("this host already has an agent"), "{ended:?}");
     assert_eq!(host.files(), files);
 }

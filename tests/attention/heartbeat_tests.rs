@@ -48,7 +48,8 @@ impl HeartbeatService {
 
     /// The code block of the manual that begins with this comment, with the URL of this service.
     fn recipe(&self, title: &str) -> String {
-        let manual = ["docs/PRODUCTION.md", "docs/PROMETHEUS.md"].map(repository_file).concat();
+        let manual =
+            ["docs/production.md", "docs/operate/monitoring.md"].map(repository_file).concat();
         let block = manual.split("```").find_map(|it| it.split_once(title)?.1.split_once('\n'));
         let recipe =
             block.expect("the manual has it").1.replace("https://heartbeat.example/ID", &self.url);

@@ -109,7 +109,8 @@ fn every_kind_is_in_every_view_with_its_fix() {
 
 #[test]
 fn every_kind_has_its_entry_in_the_runbook_and_its_decision() {
-    let (runbook, decisions) = (repository_file("docs/MESSAGES.md"), include_str!("README.md"));
+    let (runbook, decisions) =
+        (repository_file("docs/operate/runbook.md"), include_str!("README.md"));
     for (heading, kinds) in [("Problems\n", ProblemKind::NAMES), ("Advice\n", AdviceKind::NAMES)] {
         let section = runbook.split("\n## ").find(|it| it.starts_with(heading)).unwrap();
         let rows = section.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());

@@ -24,7 +24,8 @@ fn no_recipe_of_the_manual_damages_the_last_backup_while_the_server_is_down() {
     if !has_rclone() {
         return;
     }
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/BACKUP.md")).unwrap();
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/backup.md")).unwrap();
     let recipes: Vec<_> =
         page.lines().filter(|it| it.starts_with("    ") && it.contains("backup --to -")).collect();
     let (host, mut server) = Machine::created("");

@@ -1,4 +1,4 @@
-# Runs jobs.py of docs/PLAIN.md. A producer prints the jobs that it has put, and a worker those that it has received.
+# Runs jobs.py of docs/use/plain.md. A producer prints the jobs that it has put, and a worker those that it has received.
 
 import os
 import sys

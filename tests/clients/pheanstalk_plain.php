@@ -1,5 +1,5 @@
 <?php
-// Runs jobs.php of docs/PLAIN.md. A producer prints the jobs that it has put, and a worker those that it has received.
+// Runs jobs.php of docs/use/plain.md. A producer prints the jobs that it has put, and a worker those that it has received.
 
 require 'Pheanstalk/autoload.php';
 require './jobs.php';

@@ -1,4 +1,4 @@
-//! Runs the producers and workers of docs/PLAIN.md, with its tube rules, while their agents restart, and moves the jobs
+//! Runs the producers and workers of docs/use/plain.md, with its tube rules, while their agents restart, and moves the jobs
 //! of several servers into one cluster.
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-// Runs jobs.go of docs/PLAIN.md. A producer prints the jobs that it has put, and a worker those that it has received.
+// Runs jobs.go of docs/use/plain.md. A producer prints the jobs that it has put, and a worker those that it has received.
 package main
 
 import (

@@ -105,7 +105,7 @@ fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
     assert!(counted <= 100, "{counted}");
 }
 
-/// Prints the table of PERFORMANCE.md.
+/// Prints the table of docs/reference/performance.md.
 #[test]
 #[ignore = "long: .ci/run fsyncs"]
 fn fsyncs_that_a_lone_client_waits_for() {

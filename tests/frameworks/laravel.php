@@ -1,5 +1,5 @@
 <?php
-// A minimal Laravel application, run by `artisan`. The included files come from docs/LARAVEL.md.
+// A minimal Laravel application, run by `artisan`. The included files come from docs/use/laravel.md.
 
 use Illuminate\Contracts;
 use Illuminate\Foundation;

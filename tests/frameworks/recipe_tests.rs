@@ -26,7 +26,7 @@ fn dispatch(site: &Site, queues: &str) {
 #[test]
 fn both_frameworks_have_the_same_rules_but_for_overrun_and_supervise_their_tested_worker() {
     let [unit, program] = ["# /etc/systemd/system/", "# /etc/supervisor/"].map(snippet);
-    let page = repository_file("docs/SYMFONY.md");
+    let page = repository_file("docs/use/symfony.md");
     assert_eq!(Framework::Symfony.rules().replace(" overrun=10m", ""), Framework::Laravel.rules());
     let [laravel, symfony] = [Framework::Laravel, Framework::Symfony].map(Framework::worker);
     for file in [unit, program] {

@@ -1,5 +1,5 @@
 <?php
-// A minimal Symfony application, run by `bin/console`. messenger.yaml and src/ come from docs/SYMFONY.md.
+// A minimal Symfony application, run by `bin/console`. messenger.yaml and src/ come from docs/use/symfony.md.
 
 namespace App\Message;
 

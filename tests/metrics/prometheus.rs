@@ -45,7 +45,7 @@ impl Prometheus {
     pub(crate) fn watching(
         jobs: impl IntoIterator<Item = (String, Vec<SocketAddr>)>,
     ) -> Option<Self> {
-        // As in docs/MANUAL-SETUP.md.
+        // As in docs/deploy/manual-setup.md.
         let jobs = jobs.into_iter().map(|(name, targets)| {
             let targets = json!([{"targets": targets}]);
             let path = if name.ends_with(TUBES) { "/metrics/tubes" } else { "/metrics" };

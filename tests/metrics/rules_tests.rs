@@ -24,7 +24,7 @@ fn the_rules_find_each_trouble_and_nothing_else() {
 
 #[test]
 fn rules_and_dashboard_name_only_metrics_that_exist() {
-    let docs = text("docs/METRICS.md");
+    let docs = text("docs/reference/metrics.md");
     for file in ["packaging/prometheus/beanpole.rules.yml", "packaging/grafana/beanpole.json"] {
         let text = text(file);
         let names = metrics_in(&text);
@@ -43,7 +43,7 @@ fn rules_and_dashboard_name_only_metrics_that_exist() {
 #[test]
 fn each_alert_is_explained() {
     let (rules, messages) =
-        (text("packaging/prometheus/beanpole.rules.yml"), text("docs/MESSAGES.md"));
+        (text("packaging/prometheus/beanpole.rules.yml"), text("docs/operate/runbook.md"));
     let alerts: Vec<_> =
         rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 10, "{alerts:?}");

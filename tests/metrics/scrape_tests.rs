@@ -140,11 +140,12 @@ fn prometheus_finds_no_fault_and_every_metric_is_in_the_docs() {
     let is_whole = |metrics: &Answer| metrics.value("beanpole_tubes").is_some();
     let port = metrics_port(&server);
     let metrics = get_until(port, "/metrics", is_whole).body + &get(port, "/metrics/tubes").body;
-    let docs = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/METRICS.md"))
-        .expect("the page is there");
+    let docs =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md"))
+            .expect("the page is there");
     for line in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE beanpole_")) {
         let (name, _) = line.split_once(' ').expect("a name and a type");
-        assert!(docs.contains(&format!("| `{name}")), "{name} is not in docs/METRICS.md");
+        assert!(docs.contains(&format!("| `{name}")), "{name} is not in docs/reference/metrics.md");
     }
     let path = data.path().join("metrics");
     fs::write(&path, metrics).expect("the directory is writable");

@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md describes the tasks that these values serve.
+# docs/deploy/kubernetes.md describes the tasks that these values serve.
 
 image:
   # Required. A published chart names the image of its release here.

@@ -4,7 +4,7 @@
 //! A client begins with the line `trunk 2`. A member answers `TRUNK 1 <member> <bytes>`, any other
 //! server `UNKNOWN_COMMAND`. Then both directions carry frames. A frame is a line, and behind some
 //! lines a payload with the length that the line says. Numbers are decimal, without sign or leading
-//! zeros, with one space between words. docs/internals/PROTOCOL.md says what the frames mean.
+//! zeros, with one space between words. docs/internals/TRUNKS.md says what the frames mean.
 //!
 //! Unlike on a plain connection, malformed input is an error, and nothing behind it is read.
 

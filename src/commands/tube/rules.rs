@@ -225,11 +225,11 @@ mod tests {
     #[test]
     fn the_help_the_chart_and_the_manual_have_every_rule() {
         let chart = include_str!("../../../packaging/helm/beanpole/values.schema.json");
-        let manual = include_str!("../../../docs/TUBES.md");
+        let manual = include_str!("../../../docs/use/tubes.md");
         for name in beanpole_protocol::TubeRule::KEYS.iter().map(|key| rule_name(key)) {
             assert!(RULES_HELP.contains(&format!("{name}=")), "the help lacks {name}");
             assert!(chart.contains(&format!("\"{name}\"")), "the chart's schema lacks {name}");
-            assert!(manual.contains(&format!("`{name}")), "docs/TUBES.md lacks {name}");
+            assert!(manual.contains(&format!("`{name}")), "docs/use/tubes.md lacks {name}");
         }
     }
 

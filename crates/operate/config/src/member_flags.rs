@@ -20,7 +20,7 @@ const SHADOWED: [&str; 6] =
     ["data_dir", "port_typed", "tls_certificate", "tls_key", "tls_ca", "tls_certificate_life"];
 
 // These reasons name no configuration file, because a declared member has none.
-const NO_PLAIN_PORT: &str = "clients reach a member through an agent. Remove this flag. For a plain port on this host, see docs/ADDRESSES.md";
+const NO_PLAIN_PORT: &str = "clients reach a member through an agent. Remove this flag. For a plain port on this host, see docs/deploy/shared-agents.md";
 const GENERATED: &str = "the command sets up TLS and tokens itself. Remove this flag";
 const SYNCED: &str = "a cluster fsyncs every write";
 const EMPTY: &str = "a new member starts without data. Remove this flag";

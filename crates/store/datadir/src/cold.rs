@@ -183,7 +183,7 @@ impl ColdRuns {
         result.unwrap_or_else(|error| {
             self.damage().inspect(|damage| damage.restart_after(&error));
             tracing::error!(
-                "cannot read a job from disk, aborting: {}. See docs/DAMAGE.md",
+                "cannot read a job from disk, aborting: {}. See docs/operate/damage.md",
                 Chain(&error)
             );
             beanpole_system::stderr::abort();

@@ -4,8 +4,13 @@ use std::fs;
 use std::path::Path;
 
 /// The pages with the recipes for applications.
-const RECIPE_PAGES: [&str; 5] =
-    ["docs/CLIENTS.md", "docs/LARAVEL.md", "docs/SYMFONY.md", "docs/RECIPES.md", "docs/PLAIN.md"];
+const RECIPE_PAGES: [&str; 5] = [
+    "docs/use/clients.md",
+    "docs/use/laravel.md",
+    "docs/use/symfony.md",
+    "docs/use/recipes.md",
+    "docs/use/plain.md",
+];
 
 /// The first code block of the recipes whose first line starts with `title`, without that line.
 ///

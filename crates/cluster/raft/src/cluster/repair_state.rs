@@ -14,7 +14,7 @@ use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
 const LAST_RESORT: &str = "let the workers go on, because the problem ends once the jobs of that file are finished. If the \
                            servers keep exiting or restarting, salvage the jobs with `beanpole recover --from DIR --to \
-                           NEW`, or restore a backup. See docs/DAMAGE.md";
+                           NEW`, or restore a backup. See docs/operate/damage.md";
 
 /// The most jobs that a problem names.
 const NAMED_JOBS_MAX: usize = 20;
@@ -140,7 +140,7 @@ fn job_problems(member: u64, damage: &Damage, is_in_log: bool) -> Vec<Problem> {
         true => "restart this server first, because its log may still have the body",
         false => {
             "put the job again from its source, and delete the buried one with `beanpole tube clear --id ID`. See \
-             docs/DAMAGE.md"
+             docs/operate/damage.md"
         }
     };
     let kinds = [

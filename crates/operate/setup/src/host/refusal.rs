@@ -150,7 +150,7 @@ impl Refusal {
                 start_command(layout)
             ),
             Self::DeclaredForRestore => "this is a declared member: pass --address and --no-start, and see Lost disks in \
-                 docs/DECLARED.md. If it no longer is one, delete declared.toml in its data directory".to_owned(),
+                 docs/deploy/declared.md. If it no longer is one, delete declared.toml in its data directory".to_owned(),
             Self::DeclaredForRecovery => "this is a declared member: start it, and start the lost peers empty or remove \
                  them from its peer list. It then logs the word for `recover` in its declaration. If it is too damaged \
                  to start, use --to DIR. If it no longer is one, delete declared.toml in its data directory".to_owned(),

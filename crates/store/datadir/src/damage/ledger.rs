@@ -131,7 +131,7 @@ impl Damage {
     pub(crate) fn set_directory_fault(&self, fault: Option<DirectoryFault>) {
         let before = std::mem::replace(&mut *self.directory_fault.lock(), fault.clone());
         if let Some(fault) = fault.filter(|fault| before.as_ref() != Some(fault)) {
-            tracing::error!(target: "beanpole", "this server could not start again with its jobs: {fault}. See docs/DAMAGE.md");
+            tracing::error!(target: "beanpole", "this server could not start again with its jobs: {fault}. See docs/operate/damage.md");
         }
     }
 

@@ -87,7 +87,7 @@ impl Round<'_> {
             let after = self.settle(*job, *before).await;
             self.damage.unreadable.set(*job, after);
             if after == Some(Standing::Lost) && *before != Standing::Lost {
-                tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/DAMAGE.md", job.0);
+                tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/operate/damage.md", job.0);
             }
         }
         if !jobs.is_empty() {

@@ -239,7 +239,7 @@ impl Cluster {
             }
         };
         if timeout(LOG_REPAIR_WAIT, repaired).await.is_err() {
-            tracing::error!(target: "beanpole", "a file is still damaged, so the next start may fail. See docs/DAMAGE.md");
+            tracing::error!(target: "beanpole", "a file is still damaged, so the next start may fail. See docs/operate/damage.md");
         }
     }
 

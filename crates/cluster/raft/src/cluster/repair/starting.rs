@@ -60,7 +60,7 @@ impl Starting<'_> {
             tracing::error!(
                 target: "beanpole",
                 "this member's log is damaged, so it must be replaced under a new id. While the other members have a \
-                 quorum, {how}. If they have none, keep this data directory, and see docs/DAMAGE.md"
+                 quorum, {how}. If they have none, keep this data directory, and see docs/operate/damage.md"
             );
         }
         opened

@@ -1,6 +1,6 @@
 //! Transfers a batch of reserved jobs, with idempotency keys so that a failed command can be repeated.
 //!
-//! docs/MIGRATION.md lists the cases in which a repetition still duplicates a job.
+//! docs/deploy/migration.md lists the cases in which a repetition still duplicates a job.
 
 use super::Mover;
 use super::job::Taken;

@@ -1,6 +1,6 @@
 //! A trunk: one connection that multiplexes the leased sessions of many clients, each on a channel.
 //!
-//! The protocol is in docs/internals/PROTOCOL.md. Each channel has its own connection number and pipeline, like a plain
+//! The protocol is in docs/internals/TRUNKS.md. Each channel has its own connection number and pipeline, like a plain
 //! connection. No channel blocks another: a command that cannot be accepted yet is dropped, and the client is asked to
 //! retry it (`later`).
 //!

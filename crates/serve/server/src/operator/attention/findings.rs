@@ -149,8 +149,7 @@ impl Operator {
         reasons.extend(&self.survey.lock().refusing_all);
         let reasons = Vec::from_iter(reasons).join(", ");
         let text = || format!("member {member} has refused puts for over a minute: {reasons}");
-        let fix =
-            "look up the reason in docs/MESSAGES.md. The log of the member or agent has details";
+        let fix = "look up the reason in docs/operate/runbook.md. The log of the member or agent has details";
         (!reasons.is_empty()).then(|| ProblemKind::PutsRefused.found(text(), fix))
     }
 

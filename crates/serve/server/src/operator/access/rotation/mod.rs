@@ -35,7 +35,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 
 const NOT_CREATED: &str = "was not set up by `cluster create` or `join`, or its settings name other \
-                           key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
+                           key files, so its keys must be replaced by hand: see docs/deploy/manual-setup.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
 
 pub(in crate::operator) const UNFINISHED_FIX: &str = "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole \

@@ -67,7 +67,7 @@ impl Operator {
     pub(in crate::operator) fn replaced_queue_problem(&self) -> Option<Problem> {
         let text = "the queue was replaced: an agent knew another cluster at these addresses, whose jobs are not in this one";
         let fix = "put back the old data directories of all peers, or restore a backup: see \"All disks\" in \
-                   docs/RECOVERY-SETUPS.md. To go on without those jobs, run `beanpole cluster dismiss queue-replaced`";
+                   docs/operate/recovery.md. To go on without those jobs, run `beanpole cluster dismiss queue-replaced`";
         self.notes.has(REPLACED).then(|| ProblemKind::QueueReplaced.found(text.to_owned(), fix))
     }
 

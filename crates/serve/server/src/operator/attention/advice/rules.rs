@@ -309,7 +309,8 @@ fn lagging(facts: &Facts) -> Option<Advice> {
 
 fn refusals(facts: &Facts) -> Option<Advice> {
     let text = "members or agents have refused commands in the last 10 minutes, for these reasons";
-    let fix = "look up the reason in docs/MESSAGES.md. The log of the member or agent has details";
+    let fix =
+        "look up the reason in docs/operate/runbook.md. The log of the member or agent has details";
     reported(facts, AdviceKind::Refusals, text, fix)
 }
 
