@@ -37,8 +37,8 @@ const ROWS: &[Row] = &[
     ("reserve-job 1", "touch 1", "w", "TOUCHED", NOT_FOUND),
     ("", "peek 1", "lw", "FOUND 1 1", NOT_FOUND),
     ("", "peek 2", "", "", NOT_FOUND),
-    ("use a", "peek-ready", "l", "FOUND 1 1", NOT_FOUND),
-    ("use a", "peek-buried", "l", "FOUND 3 1", NOT_FOUND),
+    ("use a", "peek-ready", "lw", "FOUND 1 1", NOT_FOUND),
+    ("use a", "peek-buried", "lw", "FOUND 3 1", NOT_FOUND),
     ("use a", "peek-delayed", "", "", NOT_FOUND),
     ("", "stats-job 1", "lw", "OK ", NOT_FOUND),
     // Whether another job exists is nobody's business.

@@ -79,7 +79,7 @@ fn sessions_keep_the_rights_of_their_agent_when_they_move() {
         let leader = cluster.leader();
         cluster.kill(leader);
         assert_eq!(client.ask("use b").expect("a reply"), "UNKNOWN_COMMAND");
-        assert_eq!(client.ask("peek-ready").expect("a reply"), "NOT_FOUND");
+        assert_eq!(client.ask("kick 1").expect("a reply"), "UNKNOWN_COMMAND");
         assert_eq!(
             client.put("0 0 60", b"x").expect("a reply").split(' ').next(),
             Some("INSERTED")

@@ -22,16 +22,20 @@ fn an_agent_logs_the_permission_that_a_refused_command_lacks() {
 #[test]
 fn an_agent_tells_a_forbidden_peek_from_an_empty_tube() {
     let (member, _server) = Machine::created("");
-    let host = joined(&member.invite("--agent app --allow put=* look=empty"));
+    let host = joined(&member.invite("--agent app --allow put=* look=empty work=idle"));
     let mut client = host.client();
-    for (tube, state) in [("empty", "ready"), ("a", "ready"), ("b", "delayed"), ("c", "buried")] {
+    let permitted = [("empty", "ready"), ("idle", "ready")];
+    let forbidden = [("a", "ready"), ("b", "delayed"), ("c", "buried")];
+    for (tube, state) in permitted.into_iter().chain(forbidden) {
         client.expect(&format!("use {tube}"), &format!("USING {tube}"));
         client.expect(&format!("peek-{state}"), "NOT_FOUND");
     }
     for tube in ["a", "b", "c"] {
         host.wait_for_log(&format!("the token app lacks the permission look={tube}."));
     }
-    assert!(!host.machine.log().contains("permission look=empty"));
+    for (tube, _) in permitted {
+        assert!(!host.machine.log().contains(&format!("permission look={tube}")));
+    }
 }
 
 #[test]

@@ -19,6 +19,8 @@ use beanpole_queue::{Action, JobCommand, JobId, Queue, SessionScope, TokenHash, 
 const ALL: &[Right] = &[Right::Put, Right::Work, Right::Look, Right::Manage];
 const PUT: &[Right] = &[Right::Put];
 const WORK: &[Right] = &[Right::Work];
+/// A worker can reserve any job of its tubes, so it may also read them.
+const READ: &[Right] = &[Right::Look, Right::Work];
 
 /// The most bytes of patterns in one op. The memory bounds for queued ops assume one tube name per op.
 const SCOPE_BYTES_MAX: usize = TUBE_NAME_LENGTH_MAX;
@@ -86,13 +88,8 @@ impl Need {
             Command::Release { id, .. } | Command::Bury { id, .. } | Command::Touch(id) => {
                 (WORK, Place::Reserved(*id))
             }
-            // Workers inspect the jobs that they have reserved.
-            Command::Peek(id) | Command::StatsJob(id) => {
-                (&[Right::Look, Right::Work][..], Place::Job(*id))
-            }
-            Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => {
-                (&[Right::Look][..], Place::Used)
-            }
+            Command::Peek(id) | Command::StatsJob(id) => (READ, Place::Job(*id)),
+            Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => (READ, Place::Used),
             // It tells `move` whether its source and target are one queue.
             Command::StatsTube(tube) if tube.as_str() == MOVER_TUBE => (ALL, Place::Any),
             Command::StatsTube(tube) => {
@@ -164,7 +161,7 @@ impl Authorizer {
     /// Limits an offer to the tubes that the client may use, work on and look at.
     pub(super) fn restrict_offer(&self, offer: &mut Offer) {
         (offer.usable, offer.workable) = (self.access.patterns(ALL), self.access.patterns(WORK));
-        offer.lookable = Some(self.access.patterns(&[Right::Look]));
+        offer.lookable = Some(self.access.patterns(READ));
     }
 
     /// Records that the session is new, so that a put into `default` needs no read index.
