@@ -10,6 +10,7 @@ use super::agent::SharedHost;
 use super::announcement::announce;
 use super::connection::block_on;
 use super::exit::{Step, end, keep_files_private, print, say_now, setup_failed, setup_status};
+use super::image::is_in_image;
 use super::server;
 use super::without_root::confirm_member;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, SharedAgent, check_new_member};
@@ -185,13 +186,14 @@ pub(super) fn invite_members(
         conclude(text, json);
         return Ok(());
     }
-    let is_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
-    if is_start && !layout.is_service && json.is_none() && !is_terminal {
+    // A container engine logs the terminal too.
+    let may_be_logged = is_in_image() || !io::stdout().is_terminal() || !io::stderr().is_terminal();
+    if is_start && !layout.is_service && json.is_none() && may_be_logged {
         block_on(establish(layout))?;
         say_now(&format!(
             "The cluster is running, with the configuration {}.\nRun `beanpole cluster recovery-key`, and store that key \
-             apart from the cluster and its backups. Run `beanpole cluster invite` for each other member. This output is \
-             not a terminal, so it has no secrets.",
+             apart from the cluster and its backups. Run `beanpole cluster invite` for each other member. This output \
+             may be logged, so it has no secrets.",
             layout.config.display()
         ));
         return Ok(());
