@@ -42,6 +42,22 @@ fn a_restored_server_has_the_jobs_of_the_backup() {
 }
 
 #[test]
+fn a_second_restore_reuses_no_id_of_the_first() {
+    let scratch = tempfile::tempdir().expect("a temporary directory can be made");
+    let [data, backup] = ["data", "backup"].map(|name| scratch.path().join(name));
+    let _original = server(Target::Beanpole, &data, &[]);
+    run_well(&["backup"], &[("--data-dir", &data), ("--to", &backup)]);
+    let [first, second] = ["first", "second"].map(|name| {
+        let restored = scratch.path().join(name);
+        run_well(&["restore"], &[("--from", &backup), ("--data-dir", &restored)]);
+        let mut restored = server(Target::Beanpole, &restored, &[]);
+        let reply = restored.connect().put("0 0 60", b"x").expect("the server answers");
+        reply["INSERTED ".len()..].parse::<u64>().expect("it is an id")
+    });
+    assert!(first < second && second < 1 << 53, "{first}, {second}");
+}
+
+#[test]
 fn a_restored_server_has_its_rules_and_takes_others_at_once() {
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let [data, backup, restored] =

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::error::BackupError;
 use super::later_access::{FIRST_BOOK, LaterAccess, Origin, save_first_book};
@@ -11,12 +12,16 @@ use super::restored::{Access, Restored};
 use beanpole_coordination::clock::Anchor;
 use beanpole_datadir::{OpenError, codec, found};
 use beanpole_protocol::admin::SealedKeys;
-use beanpole_queue::{CredentialBook, LogicalTime, Record};
+use beanpole_queue::{CredentialBook, JobId, LogicalTime, Record};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::progress::Progress;
 use beanpole_wal::error::{Fault, Part};
 use beanpole_wal::founding::Founding;
+
+/// The ids of a new queue follow the time. Its source knows nothing of the ids that an earlier restore or recovery has
+/// given out, and applications may have saved those. This is more than a queue uses, and keeps ids below 2^53.
+const IDS_PER_MILLISECOND: u64 = 256;
 
 /// More hosts than join a fleet between a backup and its restore.
 const HOST_NUMBER_GAP: u32 = 100_000;
@@ -117,7 +122,12 @@ pub(super) fn write_queue(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
     let (mut access, dir) = (Access::default(), target.path().to_owned());
+    let first_id =
+        JobId(Duration::from_nanos(clock.wall_nanos()).as_millis() as u64 * IDS_PER_MILLISECOND);
     let records = records.map(|mut record| {
+        if let Ok(Record::Header(header)) = &mut record {
+            header.raise_ids(first_id);
+        }
         if let Ok(Record::Credentials(book)) = &mut record {
             let mut updated = CredentialBook::clone(book);
             let first = valid(carry_over(later.update(&mut updated), kept), kept);

@@ -103,6 +103,13 @@ pub struct Header {
     pub(crate) lengths: Lengths,
 }
 
+impl Header {
+    /// Lets new jobs have ids from `first`, unless theirs would be higher anyway.
+    pub fn raise_ids(&mut self, first: JobId) {
+        self.next.job = self.next.job.max(first.0);
+    }
+}
+
 /// How many entries each table has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lengths {
