@@ -48,7 +48,9 @@ fn each_alert_is_explained() {
         rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(alerts.len() > 10, "{alerts:?}");
     for alert in alerts {
-        assert!(messages.contains(&format!("| `{alert}` |")), "{alert}");
+        let mut first_cells =
+            messages.lines().filter_map(|row| row.strip_prefix('|')?.split('|').next());
+        assert!(first_cells.any(|cell| cell.contains(&format!("`{alert}`"))), "{alert}");
     }
 }
 

@@ -1,8 +1,9 @@
 //! Writes and reads histories. A file has one JSON object on each line, the head first.
 //!
 //! The other lines have the order in which they were written, and are sorted when they are read. Every line
-//! ends with a line feed: if the last one does not, the writer was killed. `docs/internals/TESTING.md` shows a line of
-//! each kind.
+//! ends with a line feed: if the last one does not, the writer was killed. `example.jsonl` has a line of each of the
+//! usual kinds. Times are nanoseconds since the start of the run. Each body begins with a unique `key`, which identifies the
+//! job if the reply is lost, and `under` is the idempotency key. Members count from 0, and agents follow the last one.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -278,9 +279,8 @@ mod tests {
     }
 
     #[test]
-    fn the_lines_in_the_documentation_are_read() {
-        let text = include_str!("../../../docs/internals/TESTING.md");
-        let examples = text.lines().filter(|line| line.starts_with("    {\""));
+    fn the_lines_of_the_example_are_read() {
+        let examples = include_str!("example.jsonl").lines();
         let lines: Vec<Line> = examples
             .map(|line| serde_json::from_str(line).expect("it is a line of a history"))
             .collect();

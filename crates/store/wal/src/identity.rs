@@ -3,6 +3,12 @@
 //! A directory whose owner is uncertain is refused: one with data and no identity, with a damaged
 //! identity, or with a log of beanstalkd. With `must_exist` an empty directory is refused too: the
 //! disk may not be mounted. `founding` makes a directory that has data from its beginning.
+//!
+//! ```text
+//!  0 magic  8     16 cluster 16     40 incarnation  8     52 zero  12
+//!  8 crc    4     32 member   8     48 is complete  4     64 unused or absent, up to 4,096
+//! 12 format 4
+//! ```
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

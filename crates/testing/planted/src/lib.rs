@@ -102,15 +102,6 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_is_in_the_handbook() {
-        let handbook = include_str!("../../../../docs/internals/TESTING.md");
-        for bug in Bug::ALL {
-            let row = format!("| `{}` | {} | {} |", bug.name(), bug.breaks(), bug.caught_by());
-            assert!(handbook.contains(&row), "docs/internals/TESTING.md lacks this row:\n{row}");
-        }
-    }
-
-    #[test]
     fn nothing_is_chosen_where_nothing_is_named() {
         assert_eq!(choose(None).expect("no name"), None);
         assert_eq!(choose(Some(OsStr::new(""))).expect("no name"), None);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// The pages with the recipes for applications.
 const RECIPE_PAGES: [&str; 5] = [
-    "docs/use/clients.md",
+    "docs/deploy/cluster.md",
     "docs/use/laravel.md",
     "docs/use/symfony.md",
     "docs/use/recipes.md",

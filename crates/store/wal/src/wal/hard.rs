@@ -3,7 +3,14 @@
 //! It names the first and the active segment, the purge point, and the *durable sequence*: all records
 //! up to it were synced, so a log that ends earlier has lost records. The term and the vote are not
 //! here, but in the log. The file has two slots that are written in turn, so that an incomplete write
-//! leaves the other one intact.
+//! leaves the other one intact. They are at the offsets 0 and 4,096:
+//!
+//! ```text
+//!  0 magic    8     32 member          8     64 durable sequence  8
+//!  8 crc      4     40 generation      8     72 has purge point   8
+//! 12 version  4     48 oldest segment  8     80 purge point      24: term, leader, index
+//! 16 cluster 16     56 active segment  8    104 zero             24
+//! ```
 
 use std::io;
 use std::path::{Path, PathBuf};

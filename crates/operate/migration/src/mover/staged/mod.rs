@@ -4,6 +4,23 @@
 //! No job is ever reserved, so an interruption changes none. `index` finds the jobs, `pause` keeps workers away meanwhile,
 //! and `leftovers` completes an interrupted batch, whose source `recognition` identifies. In each pass,
 //! every tube and state gets a `turn`, whose decisions are in `course`. `others` deals with the other moves at the target.
+//!
+//! These rules make a transfer safe:
+//!
+//! | Rule | Reason |
+//! |---|---|
+//! | A step applies only if it has the next number, and comes from the command that opened the transfer last | Any request can be repeated, and an older command is fenced |
+//! | Limits are checked when a job is staged, and never when it is published | The source may have deleted the job in between. A tube can therefore exceed `max_jobs` by one batch |
+//! | `move` reserves nothing. It pauses the tube instead | A lost reservation makes a job ready, whereas a lost pause just ends |
+//! | Small tubes share a batch, whose pause begins after its jobs were found | A source drops an empty tube with its pause |
+//! | A staged job is discarded only by the connection that staged it, when it knows that it has not deleted it | The source cannot fence a frozen command, whose deletes may still arrive |
+//! | The jobs of an interrupted batch are moved first, and a second thread keeps their tubes paused | They are published once the source no longer has them, even if a worker has deleted them |
+//! | `move --resume` without a source leaves a *receipt*, a transfer with fingerprints of the jobs | The source or its binlog may turn up again |
+//! | `move` compares the id and the age of each job with the range of each import | beanstalkd may be started on the binlog again |
+//! | `move` reads from the target before it sends a batch | A frozen target would stage the batch later, perhaps after the command has ended |
+//! | A staged job that a worker holds is staged again as buried | If it disappears, it has probably run, but a late delete may also have taken it |
+//! | A buried job is deleted only when it is the first of its tube | The protocol shows the order in no other way, and the staged order must be right after a crash |
+//! | An import stores its progress in the step that publishes a batch | It needs no journal. Its transfer is named by the ids and creation times of the jobs |
 
 mod batch;
 mod course;
