@@ -27,10 +27,7 @@ pub(super) struct Compaction {
 }
 
 /// The state that the set and the background writer share.
-#[derive(Default)]
-pub(super) struct Shared {
-    pub(super) state: Mutex<State>,
-}
+pub(super) type Shared = Mutex<State>;
 
 #[derive(Default)]
 pub(super) struct State {
@@ -82,7 +79,7 @@ impl Compaction {
         if !self.inputs.contains_key(&serial) {
             return;
         }
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.lock();
         if state.is_aborted {
             return;
         }
@@ -98,14 +95,14 @@ impl Compaction {
 
     /// Aborts the compaction. Its file is removed.
     pub(super) fn abort(&self) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.lock();
         state.is_aborted = true;
         state.taken = Taken::default();
     }
 
     /// The estimated disk space that it still needs, bytes.
     pub(super) fn bytes_left(&self) -> u64 {
-        self.needed_bytes.saturating_sub(self.shared.state.lock().written)
+        self.needed_bytes.saturating_sub(self.shared.lock().written)
     }
 
     /// The files that it reads.
@@ -114,7 +111,7 @@ impl Compaction {
     }
 
     pub(super) fn resident_bytes(&self) -> usize {
-        let state = self.shared.state.lock();
+        let state = self.shared.lock();
         state.bytes + state.taken.ids.capacity() * size_of::<u64>()
     }
 }

@@ -44,8 +44,16 @@ impl RunSet {
             inputs.insert(serial, active.run.uid);
         }
         let from = plan.rewrites.iter().map(|uid| (*uid, self.needed[uid].run.clone()));
-        let mut source = CompactionSource::new(self.files.clone(), uid, &scans, from.collect());
-        source.abandoned.clone_from(&self.abandoned);
+        let source = CompactionSource {
+            files: self.files.clone(),
+            uid,
+            bodies: (!plan.rewrites.is_empty()).then(|| Merger::new(&scans)),
+            records: Merger::new(&scans),
+            from: from.collect(),
+            abandoned: self.abandoned.clone(),
+            offset: HEAD_BYTES as u64,
+            moved: BTreeMap::new(),
+        };
         let shared = Arc::new(Shared::default());
         let job = CompactionJob {
             phase: Phase::Write(Box::new(RunWriter::new(self.files.clone(), uid, source))),
@@ -71,7 +79,7 @@ impl RunSet {
     /// The error of a failed compaction. The old runs stay.
     pub fn finish_compaction(&mut self) -> Result<bool, StorageError> {
         self.drop_aborted();
-        let outcome = self.compaction.as_ref().and_then(|it| it.shared.state.lock().take_outcome());
+        let outcome = self.compaction.as_ref().and_then(|it| it.shared.lock().take_outcome());
         let Some(outcome) = outcome else { return Ok(false) };
         let compaction = self.compaction.take().expect("it has just told its outcome");
         let published = match outcome {
@@ -87,11 +95,8 @@ impl RunSet {
 
     /// Has the files of aborted compactions removed once these have ended.
     fn drop_aborted(&mut self) {
-        let (ended, others) = std::mem::take(&mut self.aborted)
-            .into_iter()
-            .partition(|compaction: &Compaction| compaction.shared.state.lock().outcome.is_some());
-        self.aborted = others;
-        let ended: Vec<Compaction> = ended;
+        let has_ended = |it: &mut Compaction| it.shared.lock().outcome.is_some();
+        let ended = Vec::from_iter(self.aborted.extract_if(.., has_ended));
         ended.iter().for_each(|compaction| self.drop_file(compaction.uid));
     }
 
@@ -101,7 +106,7 @@ impl RunSet {
         compacted: Compacted,
     ) -> Result<(), StorageError> {
         let Compacted { run, mut tombstones, mut moved } = compacted;
-        let taken = std::mem::take(&mut compaction.shared.state.lock().taken);
+        let taken = std::mem::take(&mut compaction.shared.lock().taken);
         // The new file is not cached, and the caller's thread must not wait for one page after the other.
         taken.ids.iter().for_each(|id| run.expect_id(*id));
         for id in &taken.ids {
@@ -151,14 +156,14 @@ enum Phase {
 
 impl Job for CompactionJob {
     fn step(&mut self) -> Step {
-        if self.shared.state.lock().is_aborted {
+        if self.shared.lock().is_aborted {
             return self.finish(Outcome::Aborted);
         }
         match &mut self.phase {
             Phase::Over => Step::Finished { bytes: 0 },
             Phase::Write(writer) => match writer.step() {
                 Ok(Progress::More(bytes)) => {
-                    let mut state = self.shared.state.lock();
+                    let mut state = self.shared.lock();
                     state.bytes = writer.heap_bytes() + writer.source().heap_bytes();
                     state.written += bytes;
                     Step::More { bytes }
@@ -195,7 +200,7 @@ fn catch_up(
     shared: &Shared,
 ) -> Result<bool, StorageError> {
     if ids.is_empty() {
-        let taken = &mut shared.state.lock().taken.ids;
+        let taken = &mut shared.lock().taken.ids;
         if taken.len() < LEFT_IDS_MAX {
             return Ok(true);
         }
@@ -221,7 +226,7 @@ impl CompactionJob {
     fn finish(&mut self, outcome: Outcome) -> Step {
         // The unfinished file is removed before the caller is told.
         self.phase = Phase::Over;
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared.lock();
         state.bytes = 0;
         state.outcome = Some(outcome);
         drop(state);
@@ -233,7 +238,7 @@ impl CompactionJob {
 impl Drop for CompactionJob {
     fn drop(&mut self) {
         if !matches!(self.phase, Phase::Over) {
-            self.shared.state.lock().outcome.get_or_insert(Outcome::Aborted);
+            self.shared.lock().outcome.get_or_insert(Outcome::Aborted);
         }
     }
 }
@@ -255,26 +260,6 @@ struct CompactionSource {
 }
 
 impl CompactionSource {
-    fn new(
-        files: Arc<Files>,
-        uid: RunUid,
-        scans: &[(Arc<RunFile>, Tombstones)],
-        from: BTreeMap<RunUid, Arc<Run>>,
-    ) -> Self {
-        let bodies = (!from.is_empty()).then(|| Merger::new(scans));
-        let records = Merger::new(scans);
-        Self {
-            files,
-            uid,
-            bodies,
-            records,
-            from,
-            abandoned: BTreeSet::new(),
-            offset: HEAD_BYTES as u64,
-            moved: BTreeMap::new(),
-        }
-    }
-
     fn heap_bytes(&self) -> usize {
         self.records.heap_bytes() + self.bodies.as_ref().map_or(0, Merger::heap_bytes)
     }

@@ -12,18 +12,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
+use super::RunUid;
 use super::files::Files;
 use super::format;
 use super::reader::{Content, RunFile};
 use super::set::RunSet;
 use super::state::RunState;
-use super::{RunOptions, RunUid};
 use beanpole_system::disk::remove_if_there;
 use beanpole_system::draft::DraftFile;
-use beanpole_wal::background::{BackgroundHandle, Job, Lane, PIECE_BYTES_MAX, Step};
-use beanpole_wal::error::{Context, Fault, Part, StorageError};
+use beanpole_wal::background::{BackgroundHandle, PIECE_BYTES_MAX};
+use beanpole_wal::error::{Context, Part, StorageError};
+use beanpole_wal::receiving::Receiving;
 
 /// Identifies a run file and its contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,9 +36,6 @@ pub struct RunId {
     pub foot_crc: u32,
 }
 
-/// Called on the background thread when a piece is durable, or with the error.
-pub type OnPiece = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
-
 /// Access to the run files of a directory, for sending and receiving. Clones share it.
 #[derive(Clone)]
 pub struct Exchange {
@@ -47,13 +44,7 @@ pub struct Exchange {
 }
 
 /// A run file that is being received.
-pub struct Arriving {
-    exchange: Exchange,
-    id: RunId,
-    draft: Arc<Mutex<DraftFile>>,
-    /// The length with all pieces that were appended, durable or not.
-    length: u64,
-}
+pub type Arriving = Receiving<RunId>;
 
 impl RunState {
     /// Identifies the file.
@@ -65,22 +56,8 @@ impl RunState {
 impl RunSet {
     /// Access to the files of the directory without the set.
     pub fn exchange(&self) -> Exchange {
-        Exchange::new(&self.options)
-    }
-
-    /// Like [`open`](Self::open), with [received](Exchange::begin) files that do not have their
-    /// final names yet.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub fn open_arrived(
-        options: RunOptions,
-        listed: Vec<RunState>,
-        arrived: &BTreeSet<RunUid>,
-    ) -> Result<Self, StorageError> {
-        let files = Files::new(&options);
-        files.arriving.lock().clone_from(arrived);
-        Self::open_with(options, files, listed)
+        let files = Arc::new(Files::new(&self.options));
+        Exchange { files, background: self.options.background.clone() }
     }
 
     /// Gives the received files of this set their final names, durably. A start removes them unless
@@ -89,31 +66,22 @@ impl RunSet {
     /// # Errors
     /// An error of the disk. Some files may have their final names then.
     pub fn name_arrived(&self) -> Result<(), StorageError> {
-        self.files.name_arrived()
-    }
-}
-
-impl Files {
-    fn name_arrived(&self) -> Result<(), StorageError> {
+        let Files { disk, dir, arriving, .. } = &*self.files;
         // While the lock is held, no other thread can look up a path.
-        let mut arriving = self.arriving.lock();
+        let mut arriving = arriving.lock();
         if arriving.is_empty() {
             return Ok(());
         }
         for uid in arriving.iter() {
-            let (from, to) = (self.dir.join(format::arriving_name(*uid)), format::name(*uid));
-            self.disk.rename(&from, &self.dir.join(to)).context(Part::Run, "rename", &from)?;
+            let (from, to) = (dir.join(format::arriving_name(*uid)), format::name(*uid));
+            disk.rename(&from, &dir.join(to)).context(Part::Run, "rename", &from)?;
         }
         arriving.clear();
-        self.disk.sync_dir(&self.dir).context(Part::Run, "sync", &self.dir)
+        disk.sync_dir(dir).context(Part::Run, "sync", dir)
     }
 }
 
 impl Exchange {
-    fn new(options: &RunOptions) -> Self {
-        Self { files: Arc::new(Files::new(options)), background: options.background.clone() }
-    }
-
     /// True if the file exists under its final name. Checks only its length and its footer.
     ///
     /// # Errors
@@ -160,7 +128,21 @@ impl Exchange {
         let mut draft = draft.context(Part::Run, "open", &path)?;
         let length = complete_bytes(draft.length(), id);
         draft.cut(length).context(Part::Run, "cut", &path)?;
-        Ok(Arriving { exchange: self.clone(), id, draft: Arc::new(Mutex::new(draft)), length })
+        Ok(Receiving::new(id, Part::Run, self.background.clone(), draft, id.file_bytes))
+    }
+
+    /// Reads a whole received file and checks its checksum. Counts the bytes in `progress`.
+    ///
+    /// # Errors
+    /// `Fault::Damaged` when it is not the file that was announced; else an error of the disk.
+    pub fn verify(&self, id: RunId, progress: &AtomicU64) -> Result<(), StorageError> {
+        let (RunId { uid, file_bytes, foot_crc }, files) = (id, &self.files);
+        files.arriving.lock().insert(uid);
+        let opened = RunFile::open(files, uid, (file_bytes, foot_crc), Content::Bodies);
+        let verified = opened.and_then(|run| run.verify(progress));
+        files.arriving.lock().remove(&uid);
+        files.close(uid);
+        verified
     }
 
     /// Removes all received files that are not in `wanted`.
@@ -198,85 +180,4 @@ fn complete_bytes(length: u64, id: RunId) -> u64 {
     let piece = PIECE_BYTES_MAX as u64;
     let before_last = length.saturating_sub(1) / piece * piece;
     if length <= id.file_bytes { before_last } else { 0 }
-}
-
-impl Arriving {
-    /// Identifies the file.
-    pub fn id(&self) -> RunId {
-        self.id
-    }
-
-    /// The length with all pieces that were appended, durable or not.
-    pub fn length(&self) -> u64 {
-        self.length
-    }
-
-    /// Appends a piece on the background thread, which then calls `written`. The next piece may be
-    /// appended only after that. After an error the file must be discarded.
-    ///
-    /// # Panics
-    /// When the piece is longer than [`PIECE_BYTES_MAX`] or reaches beyond the end.
-    pub fn append(&mut self, piece: Bytes, written: OnPiece) {
-        assert!(piece.len() <= PIECE_BYTES_MAX, "a piece of {} bytes", piece.len());
-        let file_bytes = self.id.file_bytes;
-        self.length += piece.len() as u64;
-        assert!(self.length <= file_bytes, "{} of {file_bytes} bytes", self.length);
-        let job = WriteArriving { draft: self.draft.clone(), piece, written: Some(written) };
-        // A job that is refused is dropped, and its `Drop` reports that.
-        let _ = self.exchange.background.try_submit(Lane::Bulk, Box::new(job));
-    }
-
-    /// Reads the whole file and checks its checksum. Counts the bytes in `progress`.
-    ///
-    /// # Errors
-    /// `Fault::Damaged` when it is not the file that was announced; else an error of the disk.
-    pub fn verify(&self, progress: &AtomicU64) -> Result<(), StorageError> {
-        let RunId { uid, file_bytes, foot_crc } = self.id;
-        let files = &self.exchange.files;
-        files.arriving.lock().insert(uid);
-        let opened = RunFile::open(files, uid, (file_bytes, foot_crc), Content::Bodies);
-        let verified = opened.and_then(|run| run.verify(progress));
-        files.arriving.lock().remove(&uid);
-        files.close(uid);
-        verified
-    }
-
-    /// Removes the file.
-    pub fn discard(self) {
-        self.draft.lock().discard();
-    }
-}
-
-/// Writes one piece.
-struct WriteArriving {
-    draft: Arc<Mutex<DraftFile>>,
-    piece: Bytes,
-    written: Option<OnPiece>,
-}
-
-impl Job for WriteArriving {
-    fn step(&mut self) -> Step {
-        let result = self.write();
-        let bytes = if result.is_ok() { self.piece.len() as u64 } else { 0 };
-        if let Some(written) = self.written.take() {
-            written(result);
-        }
-        Step::Finished { bytes }
-    }
-}
-
-impl WriteArriving {
-    fn write(&self) -> Result<(), StorageError> {
-        let mut draft = self.draft.lock();
-        draft.append(&self.piece).context(Part::Run, "write", draft.path())
-    }
-}
-
-impl Drop for WriteArriving {
-    /// Reports that the piece was not written, so that nobody waits for it.
-    fn drop(&mut self) {
-        if let Some(written) = self.written.take() {
-            written(Err(Part::Run.fault(self.draft.lock().path(), Fault::NoWriter)));
-        }
-    }
 }

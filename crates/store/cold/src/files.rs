@@ -116,19 +116,10 @@ pub(super) struct Removing {
 }
 
 impl Removals {
-    /// Keeps these files if they still exist. When this returns, none of them will be removed any
-    /// more.
-    pub(super) fn keep(&self, uids: &BTreeSet<RunUid>) {
-        self.keep_if(|uid| uids.contains(uid));
-    }
-
-    /// Keeps all files that still exist.
-    pub(super) fn keep_all(&self) {
-        self.keep_if(|_| true);
-    }
-
+    /// Keeps such files if they still exist. When this returns, none of them will be removed any more.
+    ///
     /// Waits only if it is too late for such a file, so that the caller cannot find it just before it is gone.
-    fn keep_if(&self, is_kept: impl Fn(&RunUid) -> bool) {
+    pub(super) fn keep_if(&self, is_kept: impl Fn(&RunUid) -> bool) {
         let mut state = self.state.lock();
         state.pending.retain(|uid| !is_kept(uid));
         self.ended.wait_while(&mut state, |state| state.current.as_ref().is_some_and(&is_kept));

@@ -23,7 +23,8 @@
 //! the footer. A place is tube 8, order 8, id 8, kind 1.
 
 use super::{Group, Place, RunUid};
-use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
+use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
+use beanpole_wal::head;
 
 pub(super) const VERSION: u32 = 1;
 pub(super) const HEAD_BYTES: usize = 64;
@@ -120,19 +121,15 @@ pub(super) fn uid_of(file_name: &str) -> Option<RunUid> {
 
 pub(super) fn encode_head(cluster: u128, uid: RunUid) -> [u8; HEAD_BYTES] {
     let mut bytes = [0; HEAD_BYTES];
-    bytes[0..8].copy_from_slice(&HEAD_MAGIC.to_le_bytes());
     bytes[12..16].copy_from_slice(&VERSION.to_le_bytes());
     bytes[16..32].copy_from_slice(&cluster.to_le_bytes());
     bytes[32..48].copy_from_slice(&uid.0.to_le_bytes());
-    let crc = head_crc(&bytes);
-    bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-    bytes
+    head::seal(bytes, HEAD_MAGIC)
 }
 
 /// Whether these bytes are a valid head of the run `uid`.
 pub(super) fn is_head_of(bytes: &[u8; HEAD_BYTES], uid: RunUid) -> bool {
-    let fits = u64_at(bytes, 0) == HEAD_MAGIC && u32_at(bytes, 8) == head_crc(bytes);
-    fits && u128_at(bytes, 32) == uid.0
+    head::is_sealed(bytes, HEAD_MAGIC) && u128_at(bytes, 32) == uid.0
 }
 
 pub(super) fn put_place(bytes: &mut Vec<u8>, place: &Place) {
@@ -198,8 +195,8 @@ impl Summary {
 impl Footer {
     pub(super) fn encode(&self) -> [u8; FOOTER_BYTES] {
         let mut bytes = Vec::with_capacity(FOOTER_BYTES);
-        bytes.extend_from_slice(&FOOTER_MAGIC.to_le_bytes());
-        bytes.extend_from_slice(&[0; 4]);
+        // The magic number and the CRC go here.
+        bytes.resize(12, 0);
         bytes.extend_from_slice(&self.version.to_le_bytes());
         bytes.extend_from_slice(&self.cluster.to_le_bytes());
         bytes.extend_from_slice(&self.uid.0.to_le_bytes());
@@ -225,15 +222,13 @@ impl Footer {
         large.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
         put_place(&mut bytes, &self.last);
         bytes.resize(FOOTER_BYTES, 0);
-        let crc = head_crc(&bytes);
-        bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-        bytes.try_into().expect("it was given that length")
+        head::seal(bytes.try_into().expect("it was given that length"), FOOTER_MAGIC)
     }
 
     /// Decodes a footer, and checks that its offsets and counts are consistent. The caller must check
     /// the version.
     pub(super) fn decode(bytes: &[u8; FOOTER_BYTES]) -> Option<Self> {
-        if u64_at(bytes, 0) != FOOTER_MAGIC || u32_at(bytes, 8) != head_crc(bytes) {
+        if !head::is_sealed(bytes, FOOTER_MAGIC) {
             return None;
         }
         let footer = Self {

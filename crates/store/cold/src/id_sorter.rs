@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -28,24 +29,22 @@ pub(super) struct IdSorter {
     entries: Vec<IdEntry>,
     spool: Option<DraftFile>,
     chunks: usize,
-    merge: Option<Merge>,
-}
-
-struct Merge {
+    /// Empty until the merge has begun.
     cursors: Vec<Cursor>,
     heads: BinaryHeap<Reverse<(IdEntry, usize)>>,
 }
 
 /// The position of the merge in a chunk.
 struct Cursor {
-    page: usize,
-    pages_end: usize,
+    /// Those that are not read yet.
+    pages: Range<usize>,
     entries: std::vec::IntoIter<IdEntry>,
 }
 
 impl IdSorter {
     pub(super) fn new(files: Arc<Files>, uid: RunUid) -> Self {
-        Self { files, uid, entries: Vec::new(), spool: None, chunks: 0, merge: None }
+        let (cursors, heads) = (Vec::new(), BinaryHeap::new());
+        Self { files, uid, entries: Vec::new(), spool: None, chunks: 0, cursors, heads }
     }
 
     /// Adds an id. Returns the number of bytes written: 0, or the length of a chunk.
@@ -60,13 +59,13 @@ impl IdSorter {
     /// The next ids, as many as fit in a page; empty at the end. Nothing may be pushed after the
     /// first call.
     pub(super) fn next_page(&mut self) -> Result<Vec<IdEntry>, StorageError> {
-        if self.merge.is_none() {
-            self.entries.sort_unstable();
-            self.merge = Some(self.start_merge()?);
+        if self.cursors.is_empty() {
+            self.start_merge()?;
         }
         let mut page = Vec::with_capacity(ID_ENTRIES_MAX);
         while page.len() < ID_ENTRIES_MAX {
-            let Some(entry) = self.next_entry()? else { break };
+            let Some(Reverse((entry, position))) = self.heads.pop() else { break };
+            self.advance(position)?;
             page.push(entry);
         }
         Ok(page)
@@ -94,46 +93,28 @@ impl IdSorter {
         Ok(bytes.len() as u64)
     }
 
-    fn start_merge(&mut self) -> Result<Merge, StorageError> {
-        let mut merge = Merge { cursors: Vec::new(), heads: BinaryHeap::new() };
+    fn start_merge(&mut self) -> Result<(), StorageError> {
+        self.entries.sort_unstable();
         for chunk in 0..self.chunks {
-            let page = chunk * CHUNK_PAGES;
-            let entries = Vec::new().into_iter();
-            merge.cursors.push(Cursor { page, pages_end: page + CHUNK_PAGES, entries });
+            let pages = chunk * CHUNK_PAGES..(chunk + 1) * CHUNK_PAGES;
+            self.cursors.push(Cursor { pages, entries: Vec::new().into_iter() });
         }
         let entries = std::mem::take(&mut self.entries).into_iter();
-        merge.cursors.push(Cursor { page: 0, pages_end: 0, entries });
-        for position in 0..merge.cursors.len() {
-            let head = self.advance(&mut merge.cursors[position])?;
-            merge.heads.extend(head.map(|head| Reverse((head, position))));
-        }
-        Ok(merge)
+        self.cursors.push(Cursor { pages: 0..0, entries });
+        (0..self.cursors.len()).try_for_each(|position| self.advance(position))
     }
 
-    fn next_entry(&mut self) -> Result<Option<IdEntry>, StorageError> {
-        let mut merge = self.merge.take().expect("the merge was started");
-        let entry = self.pop(&mut merge);
-        self.merge = Some(merge);
-        entry
-    }
-
-    fn pop(&self, merge: &mut Merge) -> Result<Option<IdEntry>, StorageError> {
-        let Some(Reverse((entry, position))) = merge.heads.pop() else { return Ok(None) };
-        let head = self.advance(&mut merge.cursors[position])?;
-        merge.heads.extend(head.map(|head| Reverse((head, position))));
-        Ok(Some(entry))
-    }
-
-    fn advance(&self, cursor: &mut Cursor) -> Result<Option<IdEntry>, StorageError> {
-        if let Some(entry) = cursor.entries.next() {
-            return Ok(Some(entry));
+    /// Adds the next id of the cursor at `position` to the heads, if it has one.
+    fn advance(&mut self, position: usize) -> Result<(), StorageError> {
+        let cursor = &mut self.cursors[position];
+        if cursor.entries.as_slice().is_empty()
+            && let Some(page) = cursor.pages.next()
+        {
+            self.cursors[position].entries = self.read_page(page)?.into_iter();
         }
-        if cursor.page == cursor.pages_end {
-            return Ok(None);
-        }
-        cursor.entries = self.read_page(cursor.page)?.into_iter();
-        cursor.page += 1;
-        Ok(cursor.entries.next())
+        let head = self.cursors[position].entries.next();
+        self.heads.extend(head.map(|head| Reverse((head, position))));
+        Ok(())
     }
 
     fn read_page(&self, number: usize) -> Result<Vec<IdEntry>, StorageError> {

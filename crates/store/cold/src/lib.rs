@@ -53,7 +53,7 @@ mod tests;
 pub use self::active::Found;
 pub use self::check::RunCheck;
 pub use self::damaged::RunBodies;
-pub use self::exchange::{Arriving, Exchange, OnPiece, RunId};
+pub use self::exchange::{Arriving, Exchange, RunId};
 pub use self::files::{OPEN_FILES_MAX, OnChange, RunOptions};
 pub use self::format::name;
 pub use self::full_disk::{DiskUse, Unwritten};

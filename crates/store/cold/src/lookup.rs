@@ -179,10 +179,7 @@ impl RunSet {
     /// `Fault::Damaged`, or an error of the disk; `Fault::Missing` when the set does not have
     /// the file.
     pub fn body(&self, at: &BodyPointer) -> Result<Bytes, StorageError> {
-        match self.needed.get(&at.file) {
-            Some(part) => part.run.body(&self.files, at),
-            None => Err(Part::Run.fault(self.files.path(at.file), Fault::Missing)),
-        }
+        self.needed_run(at.file)?.body(&self.files, at)
     }
 
     /// Reads a range within a body that was not let go. The checksum covers the whole body, so it is not checked.
@@ -218,10 +215,7 @@ impl RunSet {
     /// `Fault::Damaged`, or an error of the disk; `Fault::Missing` when the set does not have
     /// the file.
     pub fn verify(&self, uid: RunUid) -> Result<(), StorageError> {
-        match self.needed.get(&uid) {
-            Some(part) => part.run.file().map_or(Ok(()), |file| file.verify(&AtomicU64::new(0))),
-            None => Err(Part::Run.fault(self.files.path(uid), Fault::Missing)),
-        }
+        self.needed_run(uid)?.file().map_or(Ok(()), |file| file.verify(&AtomicU64::new(0)))
     }
 
     /// Reads the indexes and the records of a durable file of the set, without the bodies.
@@ -229,10 +223,12 @@ impl RunSet {
     /// # Errors
     /// As [`verify`](Self::verify).
     pub fn verify_records(&self, uid: RunUid) -> Result<(), StorageError> {
-        match self.needed.get(&uid) {
-            Some(part) => part.run.file().map_or(Ok(()), |file| file.verify_records()),
-            None => Err(Part::Run.fault(self.files.path(uid), Fault::Missing)),
-        }
+        self.needed_run(uid)?.file().map_or(Ok(()), |file| file.verify_records())
+    }
+
+    fn needed_run(&self, uid: RunUid) -> Result<&Run, StorageError> {
+        let missing = || Part::Run.fault(self.files.path(uid), Fault::Missing);
+        Ok(&self.needed.get(&uid).ok_or_else(missing)?.run)
     }
 
     /// The location of an untaken record, if a valid hint has it.
@@ -256,19 +252,19 @@ impl RunSet {
 
     /// Has the system read the pages that [`search`](Self::search) needs in parallel.
     fn expect_id(&self, id: u64) {
-        self.spans.of(id).for_each(|serial| self.runs[&serial].run.expect_id(id));
+        let files = self.spans.of(id).filter_map(|serial| self.runs[&serial].run.file());
+        files.for_each(|file| file.expect_id(id));
     }
 
     fn prefetch(&self, ids: &[u64]) {
         ids.iter().for_each(|id| self.expect_id(*id));
         let found: Vec<(u64, Handle)> =
             ids.iter().filter_map(|&id| Some((id, self.search(id).ok()??))).collect();
-        for (_, handle) in &found {
-            self.runs[&handle.serial].run.expect_entry(handle.ordinal);
-        }
-        for (_, handle) in &found {
-            self.runs[&handle.serial].run.expect_record(handle.ordinal);
-        }
+        let durable = found
+            .iter()
+            .filter_map(|(_, it)| Some((self.runs[&it.serial].run.file()?, it.ordinal)));
+        durable.clone().for_each(|(file, ordinal)| file.expect_entry(ordinal));
+        durable.for_each(|(file, ordinal)| file.expect_record(ordinal));
         for (id, handle) in found {
             self.hint_with_successor(id, handle);
         }

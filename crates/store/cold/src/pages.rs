@@ -76,22 +76,25 @@ pub(super) struct BlockEntry {
     pub(super) length: u32,
 }
 
-/// Writes the frame to the first bytes of a block or page, which are reserved for it. `length` is
-/// that of the payload.
+/// Writes the frame to the first bytes of a block or page, which are reserved for it. Fills a page with zeros.
 pub(super) fn seal_page(
     kind: PageKind,
     (uid, offset): (RunUid, u64),
-    page: &mut [u8],
-    (number, count): (u32, u32),
-    length: usize,
-) {
-    let length = u32::try_from(length).expect("blocks and pages are small");
+    mut page: Vec<u8>,
+    (number, count): (u32, usize),
+) -> Vec<u8> {
+    let small = |value: usize| u32::try_from(value).expect("blocks and pages are small");
+    let (count, length) = (small(count), small(page.len() - FRAME_BYTES));
+    if kind != PageKind::Records {
+        page.resize(PAGE_BYTES, 0);
+    }
     page[0..4].copy_from_slice(&kind.magic().to_le_bytes());
     page[8..12].copy_from_slice(&number.to_le_bytes());
     page[12..16].copy_from_slice(&count.to_le_bytes());
     page[16..20].copy_from_slice(&length.to_le_bytes());
-    let crc = page_crc(uid, offset, page);
+    let crc = page_crc(uid, offset, &page);
     page[4..8].copy_from_slice(&crc.to_le_bytes());
+    page
 }
 
 /// Verifies a block or page. Returns its number, its count and its payload.
@@ -156,7 +159,7 @@ pub(super) fn index_page(at: (RunUid, u64), number: u32, entries: &[BlockEntry])
         page.extend_from_slice(&entry.first.to_le_bytes());
         page.extend_from_slice(&entry.length.to_le_bytes());
     }
-    fixed_page(PageKind::Index, at, page, (number, entries.len()))
+    seal_page(PageKind::Index, at, page, (number, entries.len()))
 }
 
 /// Encodes a page of ids with the ordinals of their records.
@@ -167,20 +170,7 @@ pub(super) fn id_page(at: (RunUid, u64), number: u32, entries: &[(u64, u32)]) ->
         page.extend_from_slice(&id.to_le_bytes());
         page.extend_from_slice(&ordinal.to_le_bytes());
     }
-    fixed_page(PageKind::Ids, at, page, (number, entries.len()))
-}
-
-fn fixed_page(
-    kind: PageKind,
-    at: (RunUid, u64),
-    mut page: Vec<u8>,
-    (number, count): (u32, usize),
-) -> Vec<u8> {
-    let length = page.len() - FRAME_BYTES;
-    page.resize(PAGE_BYTES, 0);
-    let count = u32::try_from(count).expect("a page is small");
-    seal_page(kind, at, &mut page, (number, count), length);
-    page
+    seal_page(PageKind::Ids, at, page, (number, entries.len()))
 }
 
 pub(super) fn decode_index_page(at: (RunUid, u64), page: &[u8]) -> Option<(u32, Vec<BlockEntry>)> {
@@ -231,9 +221,10 @@ impl Block {
         self.starts.len()
     }
 
-    /// Whether it has the record with this ordinal.
-    pub(super) fn has(&self, ordinal: u32) -> bool {
-        ordinal.checked_sub(self.first).is_some_and(|position| (position as usize) < self.count())
+    /// The position of the record with this ordinal, if the block has it.
+    pub(super) fn position(&self, ordinal: u32) -> Option<usize> {
+        let position = ordinal.checked_sub(self.first)? as usize;
+        (position < self.count()).then_some(position)
     }
 
     pub(super) fn place(&self, position: usize) -> Place {
@@ -261,16 +252,8 @@ impl Block {
 
     /// The number of records for which `is_before` is true. These must be the first ones.
     pub(super) fn partition(&self, is_before: impl Fn(&Place) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.count());
-        while low < high {
-            let middle = low.midpoint(high);
-            if is_before(&self.place(middle)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+        let payload = &self.bytes[FRAME_BYTES..];
+        self.starts.partition_point(|start| is_before(&place_at(payload, usize::from(*start))))
     }
 
     /// Its memory, bytes.

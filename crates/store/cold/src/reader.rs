@@ -20,7 +20,7 @@ use beanpole_wal::flipped_bit;
 pub(super) struct RunFile {
     pub(super) files: Arc<Files>,
     pub(super) footer: Footer,
-    summary: Summary,
+    pub(super) summary: Summary,
 }
 
 /// The part of a file that is needed.
@@ -69,11 +69,6 @@ impl RunFile {
         Ok(Self { files: files.clone(), footer, summary })
     }
 
-    /// A file that was just written.
-    pub(super) fn written(files: Arc<Files>, footer: Footer, summary: Summary) -> Self {
-        Self { files, footer, summary }
-    }
-
     pub(super) fn uid(&self) -> RunUid {
         self.footer.uid
     }
@@ -96,7 +91,7 @@ impl RunFile {
     ) -> Result<u32, StorageError> {
         let Some(entry) = self.partition_entry(&is_before)? else { return Ok(0) };
         let block = self.block(&entry)?;
-        Ok(block.first + position_number(block.partition(is_before)))
+        Ok(block.first + u32::try_from(block.partition(is_before)).expect("a block is small"))
     }
 
     /// Has the system read the pages that [`partition`](Self::partition) needs in all these files in parallel.
@@ -283,9 +278,9 @@ impl RunFile {
     }
 
     fn position(&self, block: &Block, ordinal: u32) -> Result<usize, StorageError> {
-        let position = ordinal.checked_sub(block.first).map(|position| position as usize);
-        let position = position.filter(|position| *position < block.count());
-        position.ok_or_else(|| self.damaged(self.footer.index_at, "invalid position index page"))
+        block
+            .position(ordinal)
+            .ok_or_else(|| self.damaged(self.footer.index_at, "invalid position index page"))
     }
 
     fn block(&self, entry: &BlockEntry) -> Result<Arc<Block>, StorageError> {
@@ -384,8 +379,4 @@ fn check_footer(files: &Files, uid: RunUid, footer: &Footer) -> Result<(), Stora
         return Err(files.damaged(uid, footer.file_bytes - FOOTER_BYTES as u64, "invalid footer"));
     }
     Ok(())
-}
-
-fn position_number(position: usize) -> u32 {
-    u32::try_from(position).expect("a block is small")
 }

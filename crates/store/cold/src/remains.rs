@@ -1,7 +1,5 @@
 //! Reads what is left of damaged run files, and changes nothing.
 
-use std::io::ErrorKind;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +15,6 @@ use beanpole_wal::search;
 /// The run files in a directory. Indexes, heads and feet are not needed to read their records.
 pub struct RunRemains {
     files: Arc<Files>,
-    dir: PathBuf,
 }
 
 /// A record: its place, the caller's metadata, and the location of its body.
@@ -26,7 +23,7 @@ type Found = (Place, Bytes, BodyPointer);
 impl RunRemains {
     /// Reads nothing yet.
     pub fn new(options: &RunOptions) -> Self {
-        Self { files: Arc::new(Files::new(options)), dir: options.dir.clone() }
+        Self { files: Arc::new(Files::new(options)) }
     }
 
     /// All files in the directory, which may be missing.
@@ -34,13 +31,9 @@ impl RunRemains {
     /// # Errors
     /// An error of the disk.
     pub fn uids(&self) -> Result<Vec<RunUid>, StorageError> {
-        match self.files.disk.list(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            names => {
-                let names = names.context(Part::Run, "list", &self.dir)?;
-                Ok(names.iter().filter_map(|name| format::uid_of(name)).collect())
-            }
-        }
+        let Files { disk, dir, .. } = &*self.files;
+        let names = search::list_if_there(&**disk, dir).context(Part::Run, "list", dir)?;
+        Ok(names.iter().filter_map(|name| format::uid_of(name)).collect())
     }
 
     /// The records in the intact blocks of a file, except those that are `taken`.
@@ -68,14 +61,8 @@ impl RunRemains {
     /// # Errors
     /// `Fault::Missing`, or an error of the disk.
     pub fn ids(&self, uid: RunUid, taken: Option<&Tombstones>) -> Result<Vec<u64>, StorageError> {
-        let open = self.files.open(uid)?;
-        let magic = PageKind::Ids.magic().to_le_bytes();
         let (mut offset, mut ids) = (0, Vec::new());
-        while let Some(found) = search::find(&*open.file, offset, magic).context(
-            Part::Run,
-            "read",
-            &self.files.path(uid),
-        )? {
+        while let Some(found) = self.find(uid, offset, PageKind::Ids)? {
             offset = found + 1;
             let Ok(page) = self.files.read(uid, found, PAGE_BYTES) else { break };
             if let Some((_, entries)) = pages::decode_id_page((uid, found), &page) {
@@ -109,15 +96,15 @@ impl RunRemains {
         Ok(read().unwrap_or_default())
     }
 
+    /// The first offset, from `from` on, where a block or page of this kind may begin.
+    fn find(&self, uid: RunUid, from: u64, kind: PageKind) -> Result<Option<u64>, StorageError> {
+        let found = search::find(&*self.files.open(uid)?.file, from, kind.magic().to_le_bytes());
+        found.context(Part::Run, "read", &self.files.path(uid))
+    }
+
     /// Finds the next intact block from `offset` on, which is moved behind it.
     fn next_block(&self, uid: RunUid, offset: &mut u64) -> Result<Option<Block>, StorageError> {
-        let open = self.files.open(uid)?;
-        let magic = PageKind::Records.magic().to_le_bytes();
-        while let Some(found) = search::find(&*open.file, *offset, magic).context(
-            Part::Run,
-            "read",
-            &self.files.path(uid),
-        )? {
+        while let Some(found) = self.find(uid, *offset, PageKind::Records)? {
             *offset = found + 1;
             let Ok(frame) = self.files.read(uid, found, FRAME_BYTES) else { break };
             let bytes = FRAME_BYTES.saturating_add(u32_at(&frame, 16) as usize);

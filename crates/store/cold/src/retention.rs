@@ -56,7 +56,7 @@ impl RunSet {
     pub fn hold(&self, uids: BTreeSet<RunUid>) -> Held {
         let uids = Arc::new(uids);
         // Some may be about to be removed.
-        self.files.removals.keep(&uids);
+        self.files.removals.keep_if(|uid| uids.contains(uid));
         let mut held = self.held.lock();
         held.retain(|other| other.strong_count() > 0);
         held.push(Arc::downgrade(&uids));
@@ -116,7 +116,7 @@ impl RunSet {
         // A file of the other set may have the name of one that was removed.
         self.forget_removed();
         // From now on only this set removes files.
-        other.files.removals.keep_all();
+        other.files.removals.keep_if(|_| true);
         other.forget_removed();
         let needed = std::mem::take(&mut other.needed);
         let dropped = std::mem::take(&mut other.dropped);

@@ -134,27 +134,6 @@ impl Run {
         }
     }
 
-    /// Announces that the id will be looked up.
-    pub(super) fn expect_id(&self, id: u64) {
-        if let Data::File(file) = self.data() {
-            file.expect_id(id);
-        }
-    }
-
-    /// Announces that the block of the record will be looked up.
-    pub(super) fn expect_entry(&self, ordinal: u32) {
-        if let Data::File(file) = self.data() {
-            file.expect_entry(ordinal);
-        }
-    }
-
-    /// Announces that the record will be read.
-    pub(super) fn expect_record(&self, ordinal: u32) {
-        if let Data::File(file) = self.data() {
-            file.expect_record(ordinal);
-        }
-    }
-
     /// The lowest and the highest id.
     pub(super) fn ids(&self) -> (u64, u64) {
         match &*self.data.read() {

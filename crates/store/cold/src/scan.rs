@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use super::pages::{Block, BlockEntry};
+use super::pages::Block;
 use super::reader::RunFile;
 use super::{Place, Stored, Tombstones};
 use beanpole_wal::background::PIECE_BYTES_MAX;
@@ -24,7 +24,7 @@ struct Scan {
     /// The ordinal to continue from.
     next: u32,
     current: Option<Stored>,
-    block: Option<(BlockEntry, Block)>,
+    block: Option<Block>,
     /// What was read before this offset is dropped from the system's cache.
     forgotten: u64,
 }
@@ -64,7 +64,7 @@ impl Merger {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        let block = |scan: &Scan| scan.block.as_ref().map_or(0, |(_, it)| it.resident_bytes());
+        let block = |scan: &Scan| scan.block.as_ref().map_or(0, Block::resident_bytes);
         self.scans.iter().map(|scan| size_of::<Scan>() + block(scan)).sum()
     }
 }
@@ -77,18 +77,18 @@ impl Scan {
             return Ok(None);
         };
         self.next = ordinal + 1;
-        let block = match self.block.take().filter(|(_, block)| block.has(ordinal)) {
+        let block = match self.block.take().filter(|block| block.position(ordinal).is_some()) {
             Some(block) => block,
             None => self.read_block(ordinal)?,
         };
-        let record = self.run.record_in(&block.1, ordinal)?;
+        let record = self.run.record_in(&block, ordinal)?;
         self.block = Some(block);
         let place = record.place;
         self.current = Some(record);
         Ok(Some(place))
     }
 
-    fn read_block(&mut self, ordinal: u32) -> Result<(BlockEntry, Block), StorageError> {
+    fn read_block(&mut self, ordinal: u32) -> Result<Block, StorageError> {
         let entry = self.run.entry_of(ordinal)?;
         let block = self.run.read_block(&entry)?;
         if entry.offset - self.forgotten.min(entry.offset) >= PIECE_BYTES_MAX as u64 {
@@ -96,6 +96,6 @@ impl Scan {
             open.file.forget_cached(self.forgotten..entry.offset);
             self.forgotten = entry.offset;
         }
-        Ok((entry, block))
+        Ok(block)
     }
 }

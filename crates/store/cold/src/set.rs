@@ -82,15 +82,21 @@ impl RunSet {
     /// # Errors
     /// When a listed file is missing or damaged, or an error of the disk.
     pub fn open(options: RunOptions, listed: Vec<RunState>) -> Result<Self, StorageError> {
-        let files = Files::new(&options);
-        Self::open_with(options, files, listed)
+        Self::open_arrived(options, listed, &BTreeSet::new())
     }
 
-    pub(super) fn open_with(
+    /// Like [`open`](Self::open), with [received](super::Exchange::begin) files that do not have their
+    /// final names yet.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn open_arrived(
         options: RunOptions,
-        files: Files,
         listed: Vec<RunState>,
+        arrived: &BTreeSet<RunUid>,
     ) -> Result<Self, StorageError> {
+        let files = Files::new(&options);
+        files.arriving.lock().clone_from(arrived);
         let mut set = Self {
             files: Arc::new(files),
             runs: BTreeMap::new(),
@@ -260,7 +266,7 @@ impl RunSet {
     }
 
     /// Adds a run. Without `tombstones`, all its records are untaken.
-    pub(super) fn add(&mut self, run: Arc<Run>, live: Live, tombstones: Option<Tombstones>) -> u64 {
+    pub(super) fn add(&mut self, run: Arc<Run>, live: Live, tombstones: Option<Tombstones>) {
         self.serial += 1;
         let (uid, serial) = (run.uid, self.serial);
         let tombstones = tombstones.unwrap_or_else(|| Tombstones::new(run.records));
@@ -272,7 +278,6 @@ impl RunSet {
         self.spans.add(serial, run.ids());
         self.runs.insert(serial, ActiveRun { run, tombstones });
         self.drop_taken(serial);
-        serial
     }
 
     /// Removes a run that has no untaken records. Its file may still have needed bodies.

@@ -35,7 +35,7 @@ pub struct RunState {
 }
 
 /// A snapshot of a set. None of its files is removed while this exists.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Frozen {
     pub(super) files: Vec<FrozenFile>,
     pub(super) held: Held,
@@ -85,12 +85,6 @@ impl FrozenFile {
                 tombstones => tombstones.clone(),
             },
         })
-    }
-}
-
-impl std::fmt::Debug for FrozenFile {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("FrozenFile").field(&self.run.uid).finish()
     }
 }
 

@@ -84,7 +84,6 @@ struct RecordArea {
     block_place: Option<Place>,
     block_records: u32,
     count: u32,
-    blocks: u32,
     entries: Vec<BlockEntry>,
     references: Vec<RunUid>,
     numbers: HashMap<RunUid, u32>,
@@ -241,7 +240,7 @@ impl<S: Source> RunWriter<S> {
             cluster: self.files.cluster,
             uid: self.uid,
             records: area.count,
-            blocks: area.blocks,
+            blocks: number(area.entries.len()),
             index_pages: number(summary.tops.len()),
             id_pages: number(summary.id_ranges.len()),
             references: number(summary.references.len()),
@@ -278,11 +277,9 @@ impl<S: Source> RunWriter<S> {
         let path = self.files.path(self.uid);
         draft.publish(&path).context(Part::Run, "publish", &path)?;
         let (footer, summary) = self.end.take().expect("the footer was written");
-        Ok(Arc::new(RunFile::written(self.files.clone(), footer, summary)))
+        Ok(Arc::new(RunFile { files: self.files.clone(), footer, summary }))
     }
-}
 
-impl<S> RunWriter<S> {
     /// Its memory, bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         self.buffer.capacity()
@@ -319,14 +316,12 @@ impl RecordArea {
     /// Ends the current block, if there is one. It will be at `offset` in the file.
     fn end_block(&mut self, uid: RunUid, offset: u64) -> Option<Vec<u8>> {
         let place = self.block_place.take()?;
-        let mut block = std::mem::take(&mut self.block);
-        let first = self.count - self.block_records;
-        let length = block.len() - FRAME_BYTES;
-        let numbers = (first, std::mem::take(&mut self.block_records));
-        pages::seal_page(PageKind::Records, (uid, offset), &mut block, numbers, length);
+        let count = std::mem::take(&mut self.block_records);
+        let (first, block) = (self.count - count, std::mem::take(&mut self.block));
+        let block =
+            pages::seal_page(PageKind::Records, (uid, offset), block, (first, count as usize));
         let length = u32::try_from(block.len()).expect("a block is small");
         self.entries.push(BlockEntry { place, offset, first, length });
-        self.blocks += 1;
         Some(block)
     }
 }

@@ -98,6 +98,14 @@ impl OpenError {
         is_any_file || self.is_repairable() || self.is_damaged_log()
     }
 
+    /// True if a file is damaged or missing, or its records make no sense. An error of the disk does not count.
+    pub(crate) fn is_invalid_data(&self) -> bool {
+        match self {
+            Self::Storage(error) => error.is_damage(),
+            error => matches!(error, Self::Decode(_) | Self::RunState | Self::Restore { .. }),
+        }
+    }
+
     /// True if the directory is at fault, so that another start would fail in the same way.
     pub fn is_about_the_directory(&self) -> bool {
         match self {

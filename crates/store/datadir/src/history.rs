@@ -113,13 +113,11 @@ impl History {
     /// Notes that the server that began as `incarnation` is shut down at `now`. Blocks.
     pub(crate) fn stopped(&self, incarnation: u64, now: u64) {
         self.change(|database| {
-            let start = all::<Start>(database, STARTS)?.into_iter().rev();
-            match start.into_iter().find(|start| start.incarnation == incarnation) {
-                Some(start) => {
-                    push(database, STARTS, incarnation, &Start { stopped_at: Some(now), ..start })
-                }
-                None => Ok(()),
-            }
+            let mut starts = all::<Start>(database, STARTS)?.into_iter();
+            let Some(start) = starts.rfind(|it| it.incarnation == incarnation) else {
+                return Ok(());
+            };
+            push(database, STARTS, incarnation, &Start { stopped_at: Some(now), ..start })
         });
     }
 

@@ -19,7 +19,6 @@ mod downgrade_window;
 mod error;
 mod history;
 mod host;
-mod loaded_snapshot;
 mod log_format;
 mod open;
 mod options;

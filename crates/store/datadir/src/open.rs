@@ -18,7 +18,7 @@ use beanpole_system::memory::Memory;
 use beanpole_system::simulated::reached;
 use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::{CheckpointInfo, Checkpoints};
-use beanpole_wal::error::{Fault, Part, StorageError};
+use beanpole_wal::error::{Context, Part, StorageError};
 use beanpole_wal::identity::{DataDirectory, Identity};
 use beanpole_wal::short_lives::ShortLives;
 use beanpole_wal::wal::{
@@ -172,7 +172,7 @@ impl Store {
     }
 
     fn in_memory(owner: Owner, memory: Arc<Memory>) -> (Self, Upkeep) {
-        let state = Arc::new(SharedState::new(State::empty(), memory));
+        let state = Arc::new(SharedState::new(State::default(), memory));
         let store = Self {
             owner,
             state: Arc::clone(&state),
@@ -400,8 +400,8 @@ impl Opening {
     }
 
     fn downgrade_window(&self, last_incarnation: u64) -> DowngradeWindow {
-        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&self.clock));
-        let window = DowngradeWindow::read(disk, self.dir.clone(), clock, last_incarnation);
+        let (files, clock) = (self.damage.files.clone(), Arc::clone(&self.clock));
+        let window = DowngradeWindow::read(files, clock, last_incarnation);
         let Identity { format, incarnation, .. } = self.directory.lock().identity();
         window.save(format, incarnation);
         window
@@ -512,7 +512,8 @@ impl Opening {
     }
 
     fn refuse_missing(&self, name: &str) -> Result<(), OpenError> {
-        let names = self.disk.list(&self.dir).map_err(|source| self.io("list", ".", source))?;
+        let names = self.disk.list(&self.dir);
+        let names = names.context(Part::Directory, "list", &self.dir.join("."))?;
         match names.iter().any(|found| found == name) {
             true => Ok(()),
             false => Err(OpenError::Missing(self.dir.join(name))),
@@ -547,10 +548,6 @@ impl Opening {
     fn now(&self) -> Now {
         let clock = Arc::clone(&self.clock);
         Arc::new(move || Duration::from_nanos(clock.boot_nanos()))
-    }
-
-    fn io(&self, action: &'static str, name: &str, source: std::io::Error) -> OpenError {
-        Part::Directory.fault(self.dir.join(name), Fault::Io { action, source }).into()
     }
 }
 

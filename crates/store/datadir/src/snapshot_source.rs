@@ -15,7 +15,7 @@ use beanpole_cold::{Exchange, Held, RunUid};
 use beanpole_system::clock::since_boot;
 use beanpole_system::disk::DiskFile;
 use beanpole_system::task;
-use beanpole_wal::background::{BackgroundHandle, Job, Lane, PIECE_BYTES_MAX, Step};
+use beanpole_wal::background::{BackgroundHandle, Lane, PIECE_BYTES_MAX, once};
 use beanpole_wal::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_wal::error::{Fault, Part, StorageError};
 
@@ -70,11 +70,6 @@ struct Demand {
     last_at: Duration,
 }
 
-/// Closes a file on the background thread: if it has been removed, that frees all its blocks.
-struct Close {
-    file: Option<Arc<dyn DiskFile>>,
-}
-
 /// Keeps the log after a checkpoint until it is dropped.
 pub(crate) struct LogGuard {
     transfers: Arc<Transfers>,
@@ -109,7 +104,10 @@ impl SnapshotSource {
             transfers: Arc::clone(transfers),
             suspected: Mutex::default(),
         });
-        transfers.opened(&source);
+        let mut newest = transfers.newest.lock();
+        if newest.upgrade().is_none_or(|newest| newest.index() < source.index()) {
+            *newest = Arc::downgrade(&source);
+        }
         Ok(source)
     }
 
@@ -162,14 +160,25 @@ impl SnapshotSource {
     /// The run file is not listed, missing or shorter, or an error of the disk.
     pub fn read_piece(&self, file: DataFile, offset: u64, file_bytes: u64) -> io::Result<Bytes> {
         let end = file_bytes.min(offset.saturating_add(PIECE_BYTES_MAX as u64));
-        let chunks = (offset..end).step_by(CHUNK_BYTES_MAX).map(|at| match file {
-            DataFile::Checkpoint(_) => self.read(at),
+        let starts = (offset..end).step_by(CHUNK_BYTES_MAX);
+        let chunks = starts.map(|at| self.read_chunk(file, at, file_bytes));
+        Ok(chunks.collect::<io::Result<Vec<Bytes>>>()?.concat().into())
+    }
+
+    /// Like [`Self::read_piece`], for up to [`CHUNK_BYTES_MAX`].
+    pub(crate) fn read_chunk(
+        &self,
+        file: DataFile,
+        offset: u64,
+        file_bytes: u64,
+    ) -> io::Result<Bytes> {
+        match file {
+            DataFile::Checkpoint(_) => self.read(offset),
             DataFile::Run(uid) => {
-                self.read_run(RunUid(uid), at, file_bytes).map_err(io::Error::other)
+                self.read_run(RunUid(uid), offset, file_bytes).map_err(io::Error::other)
             }
             DataFile::Segment(_) => Err(io::Error::other("the log is not part of a checkpoint")),
-        });
-        Ok(chunks.collect::<io::Result<Vec<Bytes>>>()?.concat().into())
+        }
     }
 
     fn index(&self) -> u64 {
@@ -183,7 +192,7 @@ impl SnapshotSource {
 
     /// Reads a chunk of the checkpoint at `offset`, shorter than [`CHUNK_BYTES_MAX`] only at the
     /// end. Blocks.
-    pub(crate) fn read(&self, offset: u64) -> io::Result<Bytes> {
+    fn read(&self, offset: u64) -> io::Result<Bytes> {
         let left = self.info.file_bytes.saturating_sub(offset);
         let length = usize::try_from(left).unwrap_or(usize::MAX).min(CHUNK_BYTES_MAX);
         let mut bytes = vec![0; length];
@@ -198,12 +207,7 @@ impl SnapshotSource {
     /// # Errors
     ///
     /// `Fault::Missing` also if the checkpoint does not list the file.
-    pub(crate) fn read_run(
-        &self,
-        uid: RunUid,
-        offset: u64,
-        file_bytes: u64,
-    ) -> Result<Bytes, StorageError> {
+    fn read_run(&self, uid: RunUid, offset: u64, file_bytes: u64) -> Result<Bytes, StorageError> {
         let RunsToSend { held, exchange, .. } = &self.runs;
         if !held.uids().contains(&uid) {
             return Err(Part::Run.fault(format!("{uid:?}"), Fault::Missing));
@@ -214,22 +218,17 @@ impl SnapshotSource {
 
     /// Keeps the log after the checkpoint until the guard is dropped.
     pub(crate) fn keep_log(&self) -> LogGuard {
-        self.transfers.keep(self.index())
+        *self.transfers.running.lock().entry(self.index()).or_default() += 1;
+        LogGuard { transfers: Arc::clone(&self.transfers), index: self.index() }
     }
 }
 
 impl Drop for SnapshotSource {
     fn drop(&mut self) {
-        let close = Close { file: self.file.take() };
+        // The background thread closes it: if it has been removed, that frees all its blocks.
+        let file = self.file.take();
         // A job that is refused is dropped, which closes the file here.
-        let _ = self.transfers.background.try_submit(Lane::Bulk, Box::new(close));
-    }
-}
-
-impl Job for Close {
-    fn step(&mut self) -> Step {
-        self.file = None;
-        Step::Finished { bytes: 0 }
+        let _ = self.transfers.background.try_submit(Lane::Bulk, once(move || drop(file)));
     }
 }
 
@@ -262,19 +261,6 @@ impl Transfers {
     pub(crate) fn demanded_for(&self, index: u64) -> Option<Duration> {
         let demand = self.demand.lock().filter(|it| it.index == index)?;
         Some(demand.last_at.saturating_sub(demand.first_at))
-    }
-
-    fn opened(&self, source: &Arc<SnapshotSource>) {
-        let mut newest = self.newest.lock();
-        let is_newer = newest.upgrade().is_none_or(|newest| newest.index() < source.index());
-        if is_newer {
-            *newest = Arc::downgrade(source);
-        }
-    }
-
-    fn keep(self: &Arc<Self>, index: u64) -> LogGuard {
-        *self.running.lock().entry(index).or_default() += 1;
-        LogGuard { transfers: Arc::clone(self), index }
     }
 }
 

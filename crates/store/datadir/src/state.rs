@@ -12,15 +12,15 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::codec::{Membership, SnapshotMeta};
-use crate::cold::{Evictor, RunWrites};
-use crate::loaded_snapshot::LoadedSnapshot;
+use crate::cold::{Evictor, ReplacementRuns, RunWrites};
 use crate::snapshot_source::SnapshotSource;
 
 /// How long the main thread reads no cold job after the read budget was spent. A mere yield would let a heartbeat pass
 /// only one of the tasks on its way.
 const READ_PAUSE: Duration = Duration::from_millis(1);
 
-/// Everything that applying an entry changes.
+/// Everything that applying an entry changes. The default is the state before the first entry.
+#[derive(Default)]
 pub struct State {
     /// The queue itself.
     pub queue: Queue,
@@ -41,6 +41,16 @@ pub struct State {
     pub applied_ops: u64,
     /// The entry after `applied`, if the queue has only a part of it.
     pub(crate) unfinished: Option<Unfinished>,
+}
+
+/// A received snapshot, ready to replace the state.
+pub struct LoadedSnapshot {
+    /// The queue. It refers to this member's set of run files, which `cold` is about to replace.
+    pub queue: Queue,
+    /// The run files of the snapshot.
+    pub(crate) cold: ReplacementRuns,
+    /// The checkpoint, which is now this member's newest.
+    pub source: Arc<SnapshotSource>,
 }
 
 /// An entry between two of its steps.
@@ -72,21 +82,6 @@ pub struct SharedState {
 }
 
 impl State {
-    /// The state before the first entry.
-    pub(crate) fn empty() -> Self {
-        Self {
-            queue: Queue::new(),
-            evictor: None,
-            applied: None,
-            membership: Membership::default(),
-            snapshot: None,
-            source: None,
-            snapshot_installed: 0,
-            applied_ops: 0,
-            unfinished: None,
-        }
-    }
-
     /// Makes a durable checkpoint the newest, unless a newer one is known.
     pub fn set_snapshot(&mut self, meta: SnapshotMeta, source: Option<Arc<SnapshotSource>>) {
         if self.snapshot.as_ref().is_none_or(|known| meta.applied >= known.applied) {

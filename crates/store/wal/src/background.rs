@@ -65,6 +65,20 @@ pub trait Job: Send {
     fn step(&mut self) -> Step;
 }
 
+/// A job of one step that writes nothing.
+pub fn once(work: impl FnOnce() + Send + 'static) -> Box<dyn Job> {
+    Box::new(Once(Some(work)))
+}
+
+struct Once<F>(Option<F>);
+
+impl<F: FnOnce() + Send> Job for Once<F> {
+    fn step(&mut self) -> Step {
+        self.0.take().expect("it has one step")();
+        Step::Finished { bytes: 0 }
+    }
+}
+
 /// The outcome of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {

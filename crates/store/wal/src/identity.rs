@@ -21,9 +21,11 @@ use nix::unistd::{AccessFlags, faccessat};
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use crate::flipped_bit;
+use crate::head;
 use crate::lock::{self, Held, Whereabouts};
 use crate::privacy;
-use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
+use crate::search::list_if_there;
+use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
 use beanpole_system::disk::{BLOCK_BYTES, Disk, DiskLock, RealDisk, is_full, replace_file};
 use beanpole_system::named_path;
 
@@ -76,10 +78,7 @@ pub struct Identity {
 ///
 /// An error of the system. A missing directory is an empty one.
 pub fn is_there(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
-    match disk.list(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        listed => Ok(listed?.iter().any(|name| name == NAME)),
-    }
+    Ok(list_if_there(disk, path)?.iter().any(|name| name == NAME))
 }
 
 impl DataDirectory {
@@ -227,9 +226,6 @@ impl DataDirectory {
     /// # Errors
     /// An error of the disk.
     pub fn set_complete(&mut self) -> Result<(), StorageError> {
-        if self.identity.is_complete {
-            return Ok(());
-        }
         self.replace(Identity { is_complete: true, ..self.identity })
     }
 
@@ -241,10 +237,7 @@ impl DataDirectory {
     /// An error of the disk. Nothing in that format may be written then.
     pub fn raise_format(&mut self, format: u32) -> Result<(), StorageError> {
         assert!(format <= FORMAT_NEWEST, "format {format}, known is {FORMAT_NEWEST}");
-        if self.identity.format >= format {
-            return Ok(());
-        }
-        self.replace(Identity { format, ..self.identity })
+        self.replace(Identity { format: format.max(self.identity.format), ..self.identity })
     }
 
     /// Durably marks the directory as an older copy, which must not rejoin its cluster.
@@ -261,9 +254,12 @@ impl DataDirectory {
         self.disk.open(&self.path.join(ROLLED_BACK)).is_ok()
     }
 
+    /// Durably changes the identity, unless it is the same.
     fn replace(&mut self, identity: Identity) -> Result<(), StorageError> {
-        write(&*self.disk, &self.path, &identity)?;
-        self.identity = identity;
+        if identity != self.identity {
+            write(&*self.disk, &self.path, &identity)?;
+            self.identity = identity;
+        }
         Ok(())
     }
 }
@@ -281,10 +277,7 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
 /// # Errors
 /// When it has, or an error of the disk.
 pub fn refuse_foreign_data(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    let names = match disk.list(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        listed => listed.context(Part::Directory, "list", path)?,
-    };
+    let names = list_if_there(disk, path).context(Part::Directory, "list", path)?;
     if names.iter().any(|name| name == UNFINISHED) {
         return Err(Part::Directory.fault(path, Fault::Unfinished));
     }
@@ -314,11 +307,9 @@ pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageErr
         }
         named_path::check(path).context(Part::Directory, "create", path)?;
     }
-    let file = path.join(lock::NAME);
-    let probed = lock::probe(path);
-    match probed.as_ref().map_err(io::Error::kind) {
-        Err(ErrorKind::WouldBlock) => Err(Part::Directory.fault(path, Fault::Locked)),
-        Err(ErrorKind::PermissionDenied) => probed.context(Part::Directory, "lock", &file),
+    let is_refusal = |kind| matches!(kind, ErrorKind::WouldBlock | ErrorKind::PermissionDenied);
+    match lock::probe(path) {
+        Err(error) if is_refusal(error.kind()) => locked(Err(error), path),
         _ => Ok(()),
     }
 }
@@ -354,16 +345,20 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StorageErr
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         opened => opened.context(Part::Directory, "open", &file)?,
     };
+    let damaged = || Part::Directory.damaged(&file, 0, "invalid contents");
     let mut bytes = [0; FILE_BYTES];
     match opened.read_exact_at(&mut bytes, 0) {
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(damaged(file)),
-        read => {
-            read.context(Part::Directory, "read", &file)?;
-            // The next start writes the file again.
-            flipped_bit::correct_head(&mut bytes);
-            decode(&bytes, file).map(Some)
-        }
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err(damaged()),
+        read => read.context(Part::Directory, "read", &file)?,
     }
+    // The next start writes the file again.
+    flipped_bit::correct_head(&mut bytes);
+    let identity = decode(&bytes).ok_or_else(damaged)?;
+    if !(FORMAT_FIRST..=FORMAT_NEWEST).contains(&identity.format) {
+        let fault = Fault::UnknownVersion { found: identity.format, known: FORMAT_NEWEST };
+        return Err(Part::Directory.fault(file, fault));
+    }
+    Ok(Some(identity))
 }
 
 pub(crate) fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> Result<(), StorageError> {
@@ -386,43 +381,29 @@ fn write_in_place(disk: &dyn Disk, path: &Path, bytes: &[u8; FILE_BYTES]) -> io:
     file.sync_data()
 }
 
-fn damaged(file: PathBuf) -> StorageError {
-    Part::Directory.damaged(file, 0, "invalid contents")
-}
-
 fn encode(identity: &Identity) -> [u8; FILE_BYTES] {
     let mut bytes = [0; FILE_BYTES];
-    bytes[0..8].copy_from_slice(&MAGIC.to_le_bytes());
     bytes[12..16].copy_from_slice(&identity.format.to_le_bytes());
     bytes[16..32].copy_from_slice(&identity.owner.cluster.to_le_bytes());
     bytes[32..40].copy_from_slice(&identity.owner.member.to_le_bytes());
     bytes[40..48].copy_from_slice(&identity.incarnation.to_le_bytes());
     bytes[48..52].copy_from_slice(&u32::from(identity.is_complete).to_le_bytes());
-    let crc = head_crc(&bytes);
-    bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-    bytes
+    head::seal(bytes, MAGIC)
 }
 
-fn decode(bytes: &[u8; FILE_BYTES], file: PathBuf) -> Result<Identity, StorageError> {
-    if u64_at(bytes, 0) != MAGIC || u32_at(bytes, 8) != head_crc(bytes) {
-        return Err(damaged(file));
-    }
-    let format = u32_at(bytes, 12);
-    if !(FORMAT_FIRST..=FORMAT_NEWEST).contains(&format) {
-        let fault = Fault::UnknownVersion { found: format, known: FORMAT_NEWEST };
-        return Err(Part::Directory.fault(file, fault));
-    }
-    Ok(Identity {
+fn decode(bytes: &[u8; FILE_BYTES]) -> Option<Identity> {
+    head::is_sealed(bytes, MAGIC).then(|| Identity {
         owner: Owner { cluster: u128_at(bytes, 16), member: u64_at(bytes, 32) },
         incarnation: u64_at(bytes, 40),
         is_complete: u32_at(bytes, 48) != 0,
-        format,
+        format: u32_at(bytes, 12),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use beanpole_system::bytes_at::head_crc;
     use beanpole_testing::sim::{Crash, SimDisk};
 
     const NEWCOMER: Owner = Owner { cluster: 0xABC, member: 4 };

@@ -11,10 +11,12 @@ pub mod checkpoint;
 pub mod error;
 pub mod flipped_bit;
 pub mod founding;
+pub mod head;
 pub mod identity;
 pub mod lock;
 mod owner;
 pub mod privacy;
+pub mod receiving;
 pub mod search;
 pub mod short_lives;
 #[cfg(test)]

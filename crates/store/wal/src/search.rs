@@ -1,10 +1,11 @@
-//! Searches a damaged file for the next intact part.
+//! Searches a directory that may be missing, and a damaged file for the next intact part.
 
 use std::io;
+use std::path::Path;
 
 use memchr::memmem;
 
-use beanpole_system::disk::DiskFile;
+use beanpole_system::disk::{Disk, DiskFile};
 
 /// The size of a read.
 const CHUNK_BYTES: u64 = 128 << 10;
@@ -27,4 +28,15 @@ pub fn find(file: &dyn DiskFile, from: u64, magic: [u8; 4]) -> io::Result<Option
         offset += (chunk.len() - magic.len() + 1) as u64;
     }
     Ok(None)
+}
+
+/// The names in a directory. A missing one is empty.
+///
+/// # Errors
+/// Another error of the disk.
+pub fn list_if_there(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
+    match disk.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed,
+    }
 }

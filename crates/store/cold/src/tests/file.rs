@@ -172,7 +172,7 @@ proptest! {
         for kind in [PageKind::Records, PageKind::Index, PageKind::Ids] {
             let mut page = vec![0; FRAME_BYTES];
             page.extend_from_slice(&payload);
-            pages::seal_page(kind, at, &mut page, (7, count), payload.len());
+            let page = pages::seal_page(kind, at, page, (7, count as usize));
             prop_assert!(pages::open_page(kind, at, &page).is_some());
             prop_assert!(pages::open_page(kind, (UID, 65), &page).is_none());
             let _ = pages::decode_index_page(at, &page);

@@ -157,7 +157,7 @@ impl FoundState {
         hot_bytes_max: Option<u64>,
     ) -> Result<Restored, OpenError> {
         let Self { checkpoint, cold, listed, runs: options } = self;
-        let mut state = State::empty();
+        let mut state = State::default();
         let Some(FoundCheckpoint { info, meta, records }) = checkpoint else {
             state.queue = Queue::with_cold(Box::new(cold.clone()));
             return Ok(Restored { state, chosen: None, cold, listed });
@@ -188,17 +188,10 @@ fn list_runs(
     let read = checkpoints.read(cluster, index).map_err(OpenError::from).and_then(read_runs);
     match read {
         Ok((states, _)) => listed.add(index, states.iter().map(|state| state.uid).collect()),
-        Err(error) if is_damage(&error) => tracing::warn!("cannot fall back to it: {error}"),
+        Err(error) if error.is_invalid_data() => tracing::warn!("cannot fall back to it: {error}"),
         Err(error) => return Err(error),
     }
     Ok(())
-}
-
-fn is_damage(error: &OpenError) -> bool {
-    match error {
-        OpenError::Storage(error) => error.is_damage(),
-        error => matches!(error, OpenError::Decode(_) | OpenError::RunState),
-    }
 }
 
 /// The queue's records in a checkpoint.
@@ -248,7 +241,7 @@ pub(crate) fn read_runs(
 /// If the checkpoint is damaged, its records contradict each other, or a run file that must be
 /// written cannot be.
 pub(crate) fn restore_queue(
-    records: Records,
+    mut records: Records,
     cold: &ColdRuns,
     hot: HotShare,
     loaded: &AtomicU64,
@@ -256,7 +249,6 @@ pub(crate) fn restore_queue(
     let index = records.reader.info().head.applied_index;
     let total = records.reader.info().records;
     let failed = RefCell::new(None);
-    let mut records = records;
     let records = std::iter::from_fn(|| match records.next()? {
         // A failed write of a run file ends the iteration too.
         Ok(record) => failed.borrow().is_none().then_some(record),

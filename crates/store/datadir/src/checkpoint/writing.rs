@@ -426,10 +426,7 @@ impl Checkpointer {
         let meta = codec::bytes(&frozen.meta).into();
         let head = CheckpointHead { cluster: self.cluster, applied_index, meta };
         let on_room = Arc::new(move || on_room.notify_one());
-        let mut writer = match kept_bytes_max {
-            Some(most) => self.checkpoints.begin_in_spare(head, on_room, most),
-            None => self.checkpoints.begin(head, on_room),
-        };
+        let mut writer = self.checkpoints.begin_in(head, on_room, kept_bytes_max);
         let run = |state: &RunState| CheckpointRecord::Run(state.encode().into());
         writer = push_all(writer, &room, runs.iter().map(run)).await;
         let mut records = Vec::new();
@@ -573,7 +570,7 @@ mod tests {
 
     #[test]
     fn a_checkpoint_of_a_state_that_was_replaced_is_given_up() {
-        let mut state = State::empty();
+        let mut state = State::default();
         state.queue.begin_checkpoint();
         let frozen = FrozenState {
             cold: Frozen::default(),

@@ -11,6 +11,7 @@ use beanpole_system::disk::Disk;
 use beanpole_wal::Owner;
 use beanpole_wal::checkpoint::{self, CheckpointReader};
 use beanpole_wal::error::{Context, Part, StorageError};
+use beanpole_wal::search::list_if_there;
 use beanpole_wal::wal::{SegmentCheck, Segments};
 
 /// How much one step of a [`FileCheck`] reads, bytes. A step does not end within a record of a checkpoint.
@@ -97,10 +98,7 @@ impl DataFiles {
     /// The complete files in a folder of the data directory, in order. A missing folder is empty.
     pub(crate) fn list(&self, folder: &str) -> Result<Vec<DataFile>, StorageError> {
         let dir = self.dir.join(folder);
-        let names = match self.disk.list(&dir) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            names => names.context(Part::Directory, "list", &dir)?,
-        };
+        let names = list_if_there(&*self.disk, &dir).context(Part::Directory, "list", &dir)?;
         let mut files: Vec<DataFile> = names.iter().filter_map(|it| DataFile::named(it)).collect();
         files.sort_unstable();
         Ok(files)
@@ -119,14 +117,21 @@ impl DataFiles {
         })
     }
 
+    /// Opens the checkpoint of `index`, or a copy of it, at `path`.
+    pub(crate) fn checkpoint(
+        &self,
+        index: u64,
+        path: &Path,
+    ) -> Result<CheckpointReader, StorageError> {
+        CheckpointReader::open(&*self.disk, path, self.owner.cluster, index)
+    }
+
     /// Opens `file` as a start would, and reads only its ends. That shows whether it is deleted or cut short.
     pub(crate) fn probe(&self, file: DataFile) -> Result<(), StorageError> {
         let path = &self.path(file);
         let open = || self.disk.open(path).context(file.part(), "open", path);
         match file {
-            DataFile::Checkpoint(index) => {
-                CheckpointReader::open(&*self.disk, path, self.owner.cluster, index).map(drop)
-            }
+            DataFile::Checkpoint(index) => self.checkpoint(index, path).map(drop),
             DataFile::Run(uid) => RunCheck::new(open()?, path, RunUid(uid)).map(drop),
             // Only the log knows how long it must be.
             DataFile::Segment(_) => open().map(drop),
@@ -155,8 +160,7 @@ impl DataFiles {
         open.forget_cached(0..open.length().context(file.part(), "measure", path)?);
         Ok(match file {
             DataFile::Checkpoint(index) => {
-                let reader = CheckpointReader::open(&*self.disk, path, self.owner.cluster, index)?;
-                FileCheck::Checkpoint(Box::new(reader))
+                FileCheck::Checkpoint(Box::new(self.checkpoint(index, path)?))
             }
             DataFile::Run(uid) => FileCheck::Run(RunCheck::new(open, path, RunUid(uid))?),
             DataFile::Segment(number) => {

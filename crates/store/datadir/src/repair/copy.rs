@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use crate::checkpoint::restore::read_runs;
 use crate::damage::{DataFile, DataFiles};
 use crate::error::OpenError;
-use beanpole_wal::checkpoint::CheckpointReader;
 use beanpole_wal::error::{Context, Part, StorageError};
 
 const FOLDER: &str = "repair";
@@ -41,8 +40,7 @@ impl DataFiles {
         index: u64,
         path: &Path,
     ) -> Result<BTreeMap<DataFile, u64>, OpenError> {
-        let (states, _) =
-            read_runs(CheckpointReader::open(&*self.disk, path, self.owner.cluster, index)?)?;
+        let (states, _) = read_runs(self.checkpoint(index, path)?)?;
         Ok(states.iter().map(|state| (DataFile::from(&state.uid), state.file_bytes)).collect())
     }
 

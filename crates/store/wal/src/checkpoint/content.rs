@@ -4,20 +4,14 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::format::{CheckpointInfo, HEAD_BYTES, Head};
+use super::format::{HEAD_BYTES, Head};
 use beanpole_system::disk::DiskFile;
 
 /// The file of a checkpoint up to the end of its footer. It can only be read.
 pub(super) struct Content {
-    file: Arc<dyn DiskFile>,
-    index: u64,
-    length: u64,
-}
-
-impl Content {
-    pub(super) fn new(file: Arc<dyn DiskFile>, info: &CheckpointInfo) -> Self {
-        Self { file, index: info.head.applied_index, length: info.file_bytes }
-    }
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) index: u64,
+    pub(super) length: u64,
 }
 
 impl DiskFile for Content {

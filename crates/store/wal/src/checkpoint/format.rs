@@ -16,11 +16,16 @@
 //! block does not contain, so that no block of another checkpoint is valid here. *Before* is the
 //! number of bytes before the footer, and *file crc* their CRC. From format 7, unused bytes and a copy of the footer may follow.
 
+use std::io;
+use std::ops::Range;
+
 use bytes::Bytes;
 use crc32fast::Hasher;
 
+use crate::head;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
+use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
+use beanpole_system::disk::DiskFile;
 
 /// The maximum length of [`CheckpointHead::meta`].
 pub const META_BYTES_MAX: usize = 1 << 20;
@@ -112,18 +117,14 @@ pub(super) fn incoming_index_of(file_name: &str) -> Option<u64> {
 }
 
 pub(super) fn encode_head(head: &CheckpointHead) -> Vec<u8> {
-    let mut bytes = vec![0; HEAD_BYTES];
+    let mut bytes = [0; HEAD_BYTES];
     let length = u32::try_from(head.meta.len()).expect("the caller's description is bounded");
-    bytes[0..8].copy_from_slice(&HEAD_MAGIC.to_le_bytes());
     bytes[12..16].copy_from_slice(&VERSION.to_le_bytes());
     bytes[16..32].copy_from_slice(&head.cluster.to_le_bytes());
     bytes[32..40].copy_from_slice(&head.applied_index.to_le_bytes());
     bytes[40..44].copy_from_slice(&length.to_le_bytes());
     bytes[44..48].copy_from_slice(&crc32fast::hash(&head.meta).to_le_bytes());
-    let crc = head_crc(&bytes);
-    bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-    bytes.extend_from_slice(&head.meta);
-    bytes
+    [&head::seal(bytes, HEAD_MAGIC)[..], &head.meta].concat()
 }
 
 /// A head without its meta.
@@ -137,7 +138,7 @@ pub(super) struct Head {
 
 impl Head {
     pub(super) fn decode(bytes: &[u8; HEAD_BYTES]) -> Option<Self> {
-        if u64_at(bytes, 0) != HEAD_MAGIC || u32_at(bytes, 8) != head_crc(bytes) {
+        if !head::is_sealed(bytes, HEAD_MAGIC) {
             return None;
         }
         let meta_bytes = u32_at(bytes, 40) as usize;
@@ -164,6 +165,7 @@ pub(super) struct BlockFrame {
 
 /// The head of a block.
 pub(super) struct BlockHead {
+    pub(super) number: u64,
     pub(super) length: usize,
     pub(super) records: u32,
 }
@@ -187,16 +189,29 @@ impl BlockFrame {
         block[4..8].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Decodes the head of block `number`, before its checksum is verified.
-    pub(super) fn head(bytes: &[u8], number: u64) -> Option<BlockHead> {
-        let fits = u32_at(bytes, 0) == BLOCK_MAGIC && u64_at(bytes, 8) == number;
-        let (length, records) = (u32_at(bytes, 16) as usize, u32_at(bytes, 20));
-        fits.then_some(BlockHead { length, records })
-    }
-
-    /// Whether the checksum of a whole block is right.
-    pub(super) fn is_valid(&self, block: &[u8]) -> bool {
-        self.crc(block) == u32_at(block, 4) || planted::is(Bug::CheckpointCrcIgnored)
+    /// Reads the block at the start of `range` into `block`. `None` if it does not end within the range, its head is
+    /// not `is_expected`, or its checksum is wrong.
+    pub(super) fn read(
+        &self,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+        block: &mut Vec<u8>,
+        is_expected: impl FnOnce(&BlockHead) -> bool,
+    ) -> io::Result<Option<BlockHead>> {
+        let payload_at = range.start + BLOCK_HEAD_BYTES as u64;
+        let Some(room) = range.end.checked_sub(payload_at) else { return Ok(None) };
+        block.resize(BLOCK_HEAD_BYTES, 0);
+        file.read_exact_at(block, range.start)?;
+        let (length, records) = (u32_at(block, 16) as usize, u32_at(block, 20));
+        let head = BlockHead { number: u64_at(block, 8), length, records };
+        if u32_at(block, 0) != BLOCK_MAGIC || length as u64 > room || !is_expected(&head) {
+            return Ok(None);
+        }
+        block.resize(BLOCK_HEAD_BYTES + length, 0);
+        file.read_exact_at(&mut block[BLOCK_HEAD_BYTES..], payload_at)?;
+        let is_valid =
+            self.crc(block) == u32_at(block, 4) || planted::is(Bug::CheckpointCrcIgnored);
+        Ok(is_valid.then_some(head))
     }
 
     fn crc(&self, block: &[u8]) -> u32 {
@@ -220,19 +235,15 @@ pub(super) struct Footer {
 impl Footer {
     pub(super) fn encode(&self) -> [u8; FOOTER_BYTES] {
         let mut bytes = [0; FOOTER_BYTES];
-        bytes[0..8].copy_from_slice(&FOOTER_MAGIC.to_le_bytes());
         bytes[12..16].copy_from_slice(&self.file_crc.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.records.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.blocks.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.before.to_le_bytes());
-        let crc = head_crc(&bytes);
-        bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-        bytes
+        head::seal(bytes, FOOTER_MAGIC)
     }
 
     pub(super) fn decode(bytes: &[u8; FOOTER_BYTES]) -> Option<Self> {
-        let fits = u64_at(bytes, 0) == FOOTER_MAGIC && u32_at(bytes, 8) == head_crc(bytes);
-        fits.then_some(Self {
+        head::is_sealed(bytes, FOOTER_MAGIC).then_some(Self {
             file_crc: u32_at(bytes, 12),
             records: u64_at(bytes, 16),
             blocks: u64_at(bytes, 24),

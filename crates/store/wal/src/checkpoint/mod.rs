@@ -23,7 +23,7 @@ mod tests;
 
 pub use self::directory::{Checkpoints, Choice, KEPT_MAX};
 pub use self::format::{CheckpointHead, CheckpointInfo, IncomingId, META_BYTES_MAX, name};
-pub use self::incoming::{FILE_BYTES_MIN, Incoming, OnWritten};
+pub use self::incoming::{FILE_BYTES_MIN, Incoming, IncomingTarget};
 pub use self::reader::{CheckpointReader, any_cluster};
 pub use self::remains::CheckpointRemains;
 pub use self::spares::OwnedFiles;

@@ -55,8 +55,7 @@ impl CheckpointReader {
         let file_bytes = file.length().context(Part::Checkpoint, "measure", path)?;
         let (head, hasher) = read_head(&*file, path, file_bytes)?;
         if head.cluster != cluster {
-            let found = head.cluster;
-            return Err(Part::Checkpoint.foreign(path, cluster, found));
+            return Err(Part::Checkpoint.foreign(path, cluster, head.cluster));
         }
         if head.applied_index != index {
             return Err(damaged(0, "invalid header"));
@@ -64,21 +63,17 @@ impl CheckpointReader {
         let offset = (HEAD_BYTES + head.meta.len()) as u64;
         let before = file_bytes.checked_sub(FOOTER_BYTES as u64).filter(|before| *before >= offset);
         let before = before.ok_or_else(|| damaged(file_bytes, "the file is truncated"))?;
-        let mut bytes = [0; FOOTER_BYTES];
-        file.read_exact_at(&mut bytes, before).context(Part::Checkpoint, "read", path)?;
-        let footer = Footer::decode(&bytes).filter(|it| (offset..=before).contains(&it.before));
+        let read_footer = |at| {
+            let mut bytes = [0; FOOTER_BYTES];
+            file.read_exact_at(&mut bytes, at).context(Part::Checkpoint, "read", path)?;
+            Ok::<_, StorageError>(Footer::decode(&bytes))
+        };
+        let footer = read_footer(before)?.filter(|it| (offset..=before).contains(&it.before));
         let footer = footer.ok_or_else(|| damaged(before, "invalid footer"))?;
         // In a file that is longer than its content, that was a copy of the footer.
         let file_bytes = footer.before + FOOTER_BYTES as u64;
-        if footer.before < before {
-            file.read_exact_at(&mut bytes, footer.before).context(
-                Part::Checkpoint,
-                "read",
-                path,
-            )?;
-            Footer::decode(&bytes)
-                .filter(|it| *it == footer)
-                .ok_or_else(|| damaged(footer.before, "invalid footer"))?;
+        if footer.before < before && read_footer(footer.before)? != Some(footer) {
+            return Err(damaged(footer.before, "invalid footer"));
         }
         let (records, file_crc) = (footer.records, footer.file_crc);
         Ok(Self {
@@ -105,7 +100,8 @@ impl CheckpointReader {
     /// The bytes of the checkpoint, without the unused rest of its file. They stay readable after it is removed. If the
     /// file is overwritten by a newer checkpoint, reads fail.
     pub fn into_content(self) -> Arc<dyn DiskFile> {
-        Arc::new(Content::new(self.file, &self.info))
+        let (index, length) = (self.info.head.applied_index, self.info.file_bytes);
+        Arc::new(Content { file: self.file, index, length })
     }
 
     /// The next record; `None` at the end, when the whole file is verified.
@@ -148,11 +144,6 @@ impl CheckpointReader {
         Ok(true)
     }
 
-    /// The description of the checkpoint, after it was verified.
-    pub(super) fn into_info(self) -> CheckpointInfo {
-        self.info
-    }
-
     fn record_range(&self) -> Option<std::ops::Range<usize>> {
         let start = self.at.checked_add(RECORD_HEAD_BYTES)?;
         let length = self.block.get(self.at..start).map(|head| u32_at(head, 0) as usize)?;
@@ -167,20 +158,10 @@ impl CheckpointReader {
             return Ok(false);
         }
         let number = self.blocks;
-        let room = self.footer.before - self.offset;
-        if room < BLOCK_HEAD_BYTES as u64 {
-            return Err(self.bad_block(number));
-        }
-        self.block.resize(BLOCK_HEAD_BYTES, 0);
-        self.read(0)?;
-        let head = BlockFrame::head(&self.block, number);
-        let fits = head.filter(|head| head.length as u64 <= room - BLOCK_HEAD_BYTES as u64);
-        let head = fits.ok_or_else(|| self.bad_block(number))?;
-        self.block.resize(BLOCK_HEAD_BYTES + head.length, 0);
-        self.read(BLOCK_HEAD_BYTES)?;
-        if !self.frame.is_valid(&self.block) {
-            return Err(self.bad_block(number));
-        }
+        let rest = self.offset..self.footer.before;
+        let head = self.frame.read(&*self.file, rest, &mut self.block, |it| it.number == number);
+        let head = head.context(Part::Checkpoint, "read", &self.path)?;
+        let head = head.ok_or_else(|| self.bad_block(number))?;
         self.hasher.update(&self.block);
         let end = self.offset + self.block.len() as u64;
         self.file.forget_cached(self.offset..end);
@@ -200,16 +181,6 @@ impl CheckpointReader {
             return Ok(());
         }
         Err(Part::Checkpoint.damaged(&self.path, self.footer.before, "invalid footer"))
-    }
-
-    /// Reads the part of the block from `at` on.
-    fn read(&mut self, at: usize) -> Result<(), StorageError> {
-        let offset = self.offset + at as u64;
-        self.file.read_exact_at(&mut self.block[at..], offset).context(
-            Part::Checkpoint,
-            "read",
-            &self.path,
-        )
     }
 
     fn bad_block(&self, number: u64) -> StorageError {
@@ -251,15 +222,8 @@ pub(super) fn valid_prefix(
     let mut offset = (HEAD_BYTES + head.meta.len()) as u64;
     let mut block = Vec::new();
     for number in 0.. {
-        let room = file_bytes - offset;
-        let Some(room) = room.checked_sub(BLOCK_HEAD_BYTES as u64) else { break };
-        block.resize(BLOCK_HEAD_BYTES, 0);
-        file.read_exact_at(&mut block, offset).context(Part::Checkpoint, "read", path)?;
-        let head = BlockFrame::head(&block, number).filter(|head| head.length as u64 <= room);
-        let Some(head) = head else { break };
-        block.resize(BLOCK_HEAD_BYTES + head.length, 0);
-        file.read_exact_at(&mut block, offset).context(Part::Checkpoint, "read", path)?;
-        if !frame.is_valid(&block) {
+        let read = frame.read(file, offset..file_bytes, &mut block, |it| it.number == number);
+        if read.context(Part::Checkpoint, "read", path)?.is_none() {
             break;
         }
         offset += block.len() as u64;

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::format::{BLOCK_BYTES, BLOCK_HEAD_BYTES, BLOCK_MAGIC, BlockFrame, RECORD_HEAD_BYTES};
+use super::format::{
+    BLOCK_BYTES, BLOCK_HEAD_BYTES, BLOCK_MAGIC, BlockFrame, BlockHead, RECORD_HEAD_BYTES,
+};
 use super::writer::RECORD_BYTES_MAX;
 use crate::error::{Context, Part, StorageError};
 use crate::search;
-use beanpole_system::bytes_at::{u32_at, u64_at};
+use beanpole_system::bytes_at::u32_at;
 use beanpole_system::disk::{Disk, DiskFile};
 
 /// The records in the intact blocks of a checkpoint, in order. Its head and its footer are not needed.
@@ -42,21 +44,10 @@ impl CheckpointRemains {
     fn next_block(&mut self) -> std::io::Result<Option<Bytes>> {
         while let Some(found) = search::find(&*self.file, self.offset, BLOCK_MAGIC.to_le_bytes())? {
             self.offset = found + 1;
-            let room = self.file.length()? - found;
-            let mut block = vec![0; BLOCK_HEAD_BYTES];
-            if room < BLOCK_HEAD_BYTES as u64 {
-                break;
-            }
-            self.file.read_exact_at(&mut block, found)?;
-            let Some(head) = BlockFrame::head(&block, u64_at(&block, 8)) else { continue };
-            let bytes = BLOCK_HEAD_BYTES + head.length;
-            if bytes as u64 > room || head.length > BLOCK_BYTES + RECORD_BYTES_MAX {
-                continue;
-            }
-            block.resize(bytes, 0);
-            self.file.read_exact_at(&mut block, found)?;
-            if self.frame.is_valid(&block) {
-                self.offset = found + bytes as u64;
+            let (rest, mut block) = (found..self.file.length()?, Vec::new());
+            let is_possible = |head: &BlockHead| head.length <= BLOCK_BYTES + RECORD_BYTES_MAX;
+            if self.frame.read(&*self.file, rest, &mut block, is_possible)?.is_some() {
+                self.offset = found + block.len() as u64;
                 return Ok(Some(Bytes::from(block).slice(BLOCK_HEAD_BYTES..)));
             }
         }

@@ -60,10 +60,7 @@ impl Bench {
     ) -> Result<CheckpointInfo, StorageError> {
         let meta = Bytes::from(format!("meta of {index}"));
         let head = CheckpointHead { cluster: CLUSTER, applied_index: index, meta };
-        let mut writer = match spare {
-            Some(most) => self.checkpoints.begin_in_spare(head, self.on_room.clone(), most),
-            None => self.checkpoints.begin(head, self.on_room.clone()),
-        };
+        let mut writer = self.checkpoints.begin_in(head, self.on_room.clone(), spare);
         for record in records {
             while writer.try_push(record).is_err() {
                 self.room.recv().unwrap();

@@ -80,33 +80,22 @@ impl Checkpoints {
     /// # Panics
     /// When the description is longer than [`META_BYTES_MAX`].
     pub fn begin(&self, head: CheckpointHead, on_room: OnRoom) -> CheckpointWriter {
-        CheckpointWriter::new(self.clone(), head, on_room, None)
+        self.begin_in(head, on_room, None)
     }
 
-    /// Like [`begin`](Self::begin), but overwrites the longest spare. The file keeps up to `kept_bytes_max` of its length,
-    /// which must be 0 before format 7.
-    pub fn begin_in_spare(
+    /// Like [`begin`](Self::begin), but with `kept_bytes_max` it overwrites the longest spare. The file then keeps up to
+    /// that much of its length, which must be 0 before format 7.
+    pub fn begin_in(
         &self,
         head: CheckpointHead,
         on_room: OnRoom,
-        kept_bytes_max: u64,
-    ) -> CheckpointWriter {
-        CheckpointWriter::new(self.clone(), head, on_room, Some(kept_bytes_max))
-    }
-}
-
-impl CheckpointWriter {
-    fn new(
-        checkpoints: Checkpoints,
-        head: CheckpointHead,
-        on_room: OnRoom,
         kept_bytes_max: Option<u64>,
-    ) -> Self {
+    ) -> CheckpointWriter {
         assert!(head.meta.len() <= META_BYTES_MAX, "{} bytes of meta", head.meta.len());
         let frame = BlockFrame::new(head.cluster, head.applied_index);
         let piece = format::encode_head(&head);
         let build = Build {
-            checkpoints,
+            checkpoints: self.clone(),
             head,
             on_room,
             kept_bytes_max,
@@ -114,7 +103,7 @@ impl CheckpointWriter {
             is_aborted: AtomicBool::new(false),
             state: Mutex::default(),
         };
-        let mut writer = Self {
+        let mut writer = CheckpointWriter {
             build: Arc::new(build),
             frame,
             hasher: Hasher::new(),
@@ -129,7 +118,9 @@ impl CheckpointWriter {
         writer.begin_block();
         writer
     }
+}
 
+impl CheckpointWriter {
     /// Copies a record, and never waits. After an error of the disk records are dropped, and
     /// [`finish`](Self::finish) reports the error.
     ///
@@ -178,9 +169,14 @@ impl CheckpointWriter {
         };
         let mut bytes = std::mem::take(&mut self.piece);
         bytes.extend_from_slice(&footer.encode());
+        self.submit(bytes, Some(finished));
+    }
+
+    fn submit(&self, bytes: Vec<u8>, finished: Option<OnFinished>) {
         self.build.pending_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
-        let end = End { finished: Some(finished), reader: None };
-        let job = WritePiece { build: self.build.clone(), bytes, written: 0, end: Some(end) };
+        let job =
+            WritePiece { build: self.build.clone(), bytes, written: 0, finished, reader: None };
+        // A job that is refused is dropped, and its `Drop` reports that.
         let _ = self.build.checkpoints.background.try_submit(Lane::Bulk, Box::new(job));
     }
 
@@ -204,8 +200,7 @@ impl CheckpointWriter {
 
     /// Hands the complete blocks over to the background writer.
     fn try_hand_over(&mut self) -> Result<(), NoRoom> {
-        let pending = &self.build.pending_bytes;
-        if pending.load(Ordering::Acquire) >= PENDING_BYTES_MAX {
+        if self.build.pending_bytes.load(Ordering::Acquire) >= PENDING_BYTES_MAX {
             return Err(NoRoom);
         }
         let rest = self.piece.split_off(self.block_start);
@@ -213,10 +208,7 @@ impl CheckpointWriter {
         self.block_start = 0;
         self.hasher.update(&bytes);
         self.handed_over += bytes.len() as u64;
-        pending.fetch_add(bytes.len(), Ordering::Relaxed);
-        let job = WritePiece { build: self.build.clone(), bytes, written: 0, end: None };
-        // A job that is refused is dropped, and its `Drop` reports that.
-        let _ = self.build.checkpoints.background.try_submit(Lane::Bulk, Box::new(job));
+        self.submit(bytes, None);
         Ok(())
     }
 }
@@ -227,11 +219,8 @@ impl Drop for CheckpointWriter {
             return;
         }
         self.build.is_aborted.store(true, Ordering::Release);
-        // A job without bytes removes the file.
-        let job =
-            WritePiece { build: self.build.clone(), bytes: Vec::new(), written: 0, end: None };
-        // If the background writer has ended, the next start removes the file.
-        let _ = self.build.checkpoints.background.try_submit(Lane::Bulk, Box::new(job));
+        // A job without bytes removes the file. If the background writer has ended, the next start does.
+        self.submit(Vec::new(), None);
     }
 }
 
@@ -241,11 +230,7 @@ struct WritePiece {
     bytes: Vec<u8>,
     /// The bytes that are written.
     written: usize,
-    end: Option<End>,
-}
-
-/// Completes the checkpoint after its last piece.
-struct End {
+    /// Set for the last piece, until it is called.
     finished: Option<OnFinished>,
     /// Verifies the file; `None` until it has its final name.
     reader: Option<CheckpointReader>,
@@ -260,14 +245,14 @@ impl Job for WritePiece {
             self.written += count;
             self.build.pending_bytes.fetch_sub(count, Ordering::Release);
             (self.build.on_room)();
-            let is_over = self.written == self.bytes.len() && self.end.is_none();
+            let is_over = self.written == self.bytes.len() && self.finished.is_none();
             return if is_over { Step::Finished { bytes } } else { Step::More { bytes } };
         }
-        let Some(end) = &mut self.end else {
+        if self.finished.is_none() {
             self.build.clean_up();
             return Step::Finished { bytes: 0 };
-        };
-        match self.build.publish_step(&mut end.reader) {
+        }
+        match self.build.publish_step(&mut self.reader) {
             Ok(None) => Step::More { bytes: 0 },
             Ok(Some(info)) => self.finish(Ok(info)),
             Err(error) => {
@@ -287,7 +272,7 @@ impl Drop for WritePiece {
             self.build.pending_bytes.fetch_sub(rest, Ordering::Release);
             (self.build.on_room)();
         }
-        if let Some(finished) = self.end.take().and_then(|end| end.finished) {
+        if let Some(finished) = self.finished.take() {
             finished(Err(self.build.no_writer()));
         }
     }
@@ -295,7 +280,7 @@ impl Drop for WritePiece {
 
 impl WritePiece {
     fn finish(&mut self, result: Result<CheckpointInfo, StorageError>) -> Step {
-        if let Some(finished) = self.end.take().and_then(|end| end.finished) {
+        if let Some(finished) = self.finished.take() {
             finished(result);
         }
         Step::Finished { bytes: 0 }
@@ -349,7 +334,7 @@ impl Build {
         for _ in 0..PIECE_BYTES_MAX / BLOCK_BYTES {
             if !open.verify_block()? {
                 self.checkpoints.remove_old()?;
-                return Ok(reader.take().map(CheckpointReader::into_info));
+                return Ok(reader.take().map(|verified| verified.info().clone()));
             }
         }
         Ok(None)

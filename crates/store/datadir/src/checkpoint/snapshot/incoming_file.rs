@@ -1,61 +1,24 @@
 //! A file that is being received. Its chunks are gathered into larger pieces, which the background
 //! writer appends.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use tokio::sync::oneshot;
 
 use super::refusal::Refusal;
-use beanpole_cold::Arriving;
 use beanpole_wal::background::PIECE_BYTES_MAX;
-use beanpole_wal::checkpoint::Incoming;
 use beanpole_wal::error::StorageError;
+use beanpole_wal::receiving::Receiving;
 
-/// Gets the result when a piece is durable or has failed.
-pub(super) type Done = oneshot::Sender<Result<(), Refusal>>;
-
-/// A file to which pieces are appended by the background writer.
-pub(super) trait Draft {
-    /// The length with all pieces that were appended, durable or not.
-    fn length(&self) -> u64;
-    /// Queues a piece for the background writer.
-    fn append(&mut self, piece: Bytes, done: Done);
-}
-
-impl Draft for Incoming {
-    fn length(&self) -> u64 {
-        Self::length(self)
-    }
-
-    fn append(&mut self, piece: Bytes, done: Done) {
-        let written = move |result: Result<_, StorageError>| {
-            drop(done.send(result.map_err(Refusal::from)));
-        };
-        Self::append(self, piece, Box::new(written));
-    }
-}
-
-impl Draft for Arriving {
-    fn length(&self) -> u64 {
-        Self::length(self)
-    }
-
-    fn append(&mut self, piece: Bytes, done: Done) {
-        let written =
-            move |result: Result<_, StorageError>| drop(done.send(result.map_err(Refusal::from)));
-        Self::append(self, piece, Box::new(written));
-    }
-}
-
-pub(super) struct IncomingFile<D> {
-    pub(super) draft: D,
+pub(super) struct IncomingFile<T> {
+    pub(super) draft: Receiving<T>,
     /// The end of the file, less than a piece.
     buffer: BytesMut,
     /// Gets the result of the piece that is being written.
-    writing: Option<oneshot::Receiver<Result<(), Refusal>>>,
+    writing: Option<oneshot::Receiver<Result<(), StorageError>>>,
 }
 
-impl<D: Draft> IncomingFile<D> {
-    pub(super) fn new(draft: D) -> Self {
+impl<T> IncomingFile<T> {
+    pub(super) fn new(draft: Receiving<T>) -> Self {
         Self { draft, buffer: BytesMut::new(), writing: None }
     }
 
@@ -85,7 +48,7 @@ impl<D: Draft> IncomingFile<D> {
     fn write(&mut self, length: usize) {
         let piece = self.buffer.split_to(length).freeze();
         let (done, writing) = oneshot::channel();
-        self.draft.append(piece, done);
+        self.draft.append(piece, Box::new(move |result| drop(done.send(result))));
         self.writing = Some(writing);
     }
 
@@ -94,6 +57,6 @@ impl<D: Draft> IncomingFile<D> {
         let Some(writing) = &mut self.writing else { return Ok(()) };
         let result = writing.await.expect("a piece that is not written is told of too");
         self.writing = None;
-        result
+        Ok(result?)
     }
 }

@@ -13,9 +13,9 @@ use crate::checkpoint::listed::ListedRuns;
 use crate::checkpoint::restore::{HotShare, Records, read_runs, restore_queue};
 use crate::cold::{ColdRuns, ReplacementRuns};
 use crate::error::OpenError;
-use crate::loaded_snapshot::LoadedSnapshot;
 use crate::log_format::follow_format;
 use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
+use crate::state::LoadedSnapshot;
 use beanpole_cold::{Arriving, Exchange, Held, RunId, RunOptions, RunSet, RunState, RunUid};
 use beanpole_wal::checkpoint::{CheckpointInfo, Checkpoints, Incoming};
 use beanpole_wal::error::{Fault, Part};
@@ -62,13 +62,8 @@ pub(super) fn list(
     context: &ReceiverContext,
     verified: &BTreeSet<RunId>,
 ) -> Result<Box<ReceivedCheckpoint>, Refusal> {
-    let ids = match read_list(&incoming, offer) {
-        Ok((_, states, _)) => states.iter().map(RunState::id).collect::<Vec<_>>(),
-        Err(refusal) => {
-            incoming.discard();
-            return Err(refusal);
-        }
-    };
+    let (incoming, List { states, .. }) = read_list(incoming, offer)?;
+    let ids = Vec::from_iter(states.iter().map(RunState::id));
     let uids: BTreeSet<RunUid> = ids.iter().map(|id| id.uid).collect();
     // Hold first, so that no run file is removed after it was found.
     let (held, exchange) = context.cold.with(|set| (set.hold(uids.clone()), set.exchange()));
@@ -101,10 +96,10 @@ pub(super) fn verify(
     mut checkpoint: Box<ReceivedCheckpoint>,
     progress: &AtomicU64,
 ) -> Result<Box<ReceivedCheckpoint>, Refusal> {
-    let id = arriving.id();
-    if let Err(error) = arriving.verify(progress) {
+    let id = arriving.target;
+    if let Err(error) = checkpoint.exchange.verify(id, progress) {
         if matches!(error.fault, Fault::Damaged { .. }) {
-            arriving.discard();
+            arriving.remove();
         }
         return Err(error.into());
     }
@@ -122,14 +117,7 @@ pub(super) fn load(
 ) -> Result<Box<LoadedSnapshot>, Refusal> {
     // `held` is needed until a checkpoint of this member lists the run files.
     let ReceivedCheckpoint { incoming, held, arrived, .. } = checkpoint;
-    let read = read_list(&incoming, offer);
-    let (info, states, records) = match read {
-        Ok(read) => read,
-        Err(refusal) => {
-            incoming.discard();
-            return Err(refusal);
-        }
-    };
+    let (incoming, List { info, states, records }) = read_list(incoming, offer)?;
     // With its own random number, so that no file of this set has the name of one of the present
     // set.
     let options = RunOptions { life: beanpole_system::random::number(), ..context.runs.clone() };
@@ -161,16 +149,29 @@ pub(super) fn load(
     Ok(Box::new(LoadedSnapshot { queue, cold, source }))
 }
 
-/// Reads the beginning of a received checkpoint, and checks that it is the one that was offered.
-fn read_list(
-    incoming: &Incoming,
-    offer: &Offer,
-) -> Result<(CheckpointInfo, Vec<RunState>, Records), Refusal> {
-    let reader = incoming.read()?;
-    let info = reader.info().clone();
-    if info.file_crc != offer.file_crc || info.head.meta != offer.meta {
-        return Err(Refusal::NotAsOffered);
+/// The beginning of a received checkpoint.
+struct List {
+    info: CheckpointInfo,
+    states: Vec<RunState>,
+    records: Records,
+}
+
+/// Reads the beginning of a received checkpoint. Discards the file if that fails, or it is not the one that was offered.
+fn read_list(incoming: Incoming, offer: &Offer) -> Result<(Incoming, List), Refusal> {
+    let read = || {
+        let reader = incoming.read()?;
+        let info = reader.info().clone();
+        if info.file_crc != offer.file_crc || info.head.meta != offer.meta {
+            return Err(Refusal::NotAsOffered);
+        }
+        let (states, records) = read_runs(reader)?;
+        Ok(List { info, states, records })
+    };
+    match read() {
+        Ok(list) => Ok((incoming, list)),
+        Err(refusal) => {
+            incoming.discard();
+            Err(refusal)
+        }
     }
-    let (states, records) = read_runs(reader)?;
-    Ok((info, states, records))
 }

@@ -23,8 +23,8 @@ mod refusal;
 mod sender;
 mod transfer;
 
-pub use crate::loaded_snapshot::LoadedSnapshot;
 pub use crate::snapshot_source::SnapshotSource;
+pub use crate::state::LoadedSnapshot;
 pub use call::{Call, CallError};
 pub(crate) use loading::ReceiverContext;
 pub(crate) use log_alignment::align_log;

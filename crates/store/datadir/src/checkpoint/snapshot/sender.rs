@@ -17,7 +17,6 @@ use super::call::{Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_TIMEOUT};
 use super::messages::{self, Answer, Chunk, MessageError, Offer, Request};
 use crate::snapshot_source::CHUNK_BYTES_MAX;
 use crate::snapshot_source::{LogGuard, SnapshotSource};
-use beanpole_cold::RunUid;
 use beanpole_system::task;
 
 /// How many answers in a row may show no progress.
@@ -158,8 +157,7 @@ impl<C: Call> Transfer<'_, C> {
     async fn send_all(&mut self) -> Result<u64, SendError> {
         let file_bytes = self.source.info().file_bytes;
         let (transfer, taken) = self.offer().await?;
-        let file = File { transfer, taken, file_bytes };
-        self.send_file(file, SnapshotSource::read, Request::Chunk).await?;
+        self.send_file(transfer, self.source.checkpoint(), taken, file_bytes).await?;
         if !self.source.runs().is_empty() {
             self.send_runs(transfer).await?;
         }
@@ -180,11 +178,7 @@ impl<C: Call> Transfer<'_, C> {
             };
             progress = Progress::default();
             self.last_run = Some(DataFile::Run(run));
-            let part = move |source: &SnapshotSource, offset| {
-                source.read_run(RunUid(run), offset, file_bytes)
-            };
-            let file = File { transfer, taken, file_bytes };
-            self.send_file(file, part, |chunk| Request::RunChunk { run, chunk }).await?;
+            self.send_file(transfer, DataFile::Run(run), taken, file_bytes).await?;
         }
     }
 
@@ -203,22 +197,28 @@ impl<C: Call> Transfer<'_, C> {
         }
     }
 
-    /// Sends the rest of a file. `part` reads a chunk and `request` makes the message. Does not
-    /// wait for each answer before the next chunk, because each takes a round trip.
-    async fn send_file<E: std::error::Error + Send + Sync + 'static>(
+    /// Sends the rest of a file, of which the receiver has `taken` bytes. Does not wait for each answer before the next
+    /// chunk, because each takes a round trip.
+    async fn send_file(
         &mut self,
-        File { transfer, mut taken, file_bytes }: File,
-        part: impl Fn(&SnapshotSource, u64) -> Result<Bytes, E> + Copy + Send + 'static,
-        request: impl Fn(Chunk) -> Request,
+        transfer: u64,
+        file: DataFile,
+        mut taken: u64,
+        file_bytes: u64,
     ) -> Result<(), SendError> {
         let mut sent = taken;
         while taken < file_bytes {
             if sent < file_bytes && sent - taken < IN_FLIGHT_BYTES_MAX {
                 let source = Arc::clone(&self.source);
-                let bytes = read(move || part(&source, sent)).await?;
+                let read = task::blocking(move || source.read_chunk(file, sent, file_bytes)).await;
+                let bytes = read.map_err(io::Error::other).flatten().map_err(SendError::Read)?;
                 let chunk = Chunk::new(transfer, sent, bytes);
                 sent += chunk.bytes.len() as u64;
-                self.call.send(messages::encode(&request(chunk))).await?;
+                let request = match file {
+                    DataFile::Run(run) => Request::RunChunk { run, chunk },
+                    _ => Request::Chunk(chunk),
+                };
+                self.call.send(messages::encode(&request)).await?;
                 continue;
             }
             let expected = file_bytes.min(taken + CHUNK_BYTES_MAX as u64);
@@ -256,13 +256,6 @@ impl<C: Call> Transfer<'_, C> {
     }
 }
 
-struct File {
-    transfer: u64,
-    /// The length of the part that the receiver has.
-    taken: u64,
-    file_bytes: u64,
-}
-
 /// The progress that the receiver reports.
 #[derive(Default)]
 struct Progress {
@@ -291,13 +284,4 @@ async fn is_outdated(source: &SnapshotSource) {
     while source.newer().is_none() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
-}
-
-/// Reads a chunk on a thread that may block.
-async fn read<E: std::error::Error + Send + Sync + 'static>(
-    part: impl FnOnce() -> Result<Bytes, E> + Send + 'static,
-) -> Result<Bytes, SendError> {
-    let read = task::blocking(part).await;
-    let read = read.map_err(io::Error::other);
-    read.and_then(|part| part.map_err(io::Error::other)).map_err(SendError::Read)
 }

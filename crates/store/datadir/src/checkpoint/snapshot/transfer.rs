@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use beanpole_cold::{Arriving, RunId, RunUid};
+use beanpole_cold::{RunId, RunUid};
 use beanpole_system::task;
-use beanpole_wal::checkpoint::Incoming;
+use beanpole_wal::checkpoint::{Incoming, IncomingTarget};
 
 use super::blocking_work::BlockingWork;
 use super::incoming_file::IncomingFile;
@@ -13,8 +13,8 @@ use super::loading::{ReceivedCheckpoint, ReceiverContext, list, load, verify};
 use super::messages::{Chunk, Offer};
 use super::refusal::Refusal;
 use crate::codec::SnapshotMeta;
-use crate::loaded_snapshot::LoadedSnapshot;
 use crate::snapshot_source::CHUNK_BYTES_MAX;
+use crate::state::LoadedSnapshot;
 
 pub(super) struct Transfer {
     pub(super) number: u64,
@@ -29,9 +29,9 @@ enum Stage {
     /// that too.
     Unneeded,
     /// The checkpoint is being received.
-    Checkpoint(IncomingFile<Incoming>),
+    Checkpoint(IncomingFile<IncomingTarget>),
     /// The last of the missing run files is being received.
-    Run(IncomingFile<Arriving>, Box<ReceivedCheckpoint>),
+    Run(IncomingFile<RunId>, Box<ReceivedCheckpoint>),
     /// The last received file is being read: the checkpoint to find its run files, a run file to
     /// find damage.
     Checking(BlockingWork<Box<ReceivedCheckpoint>>),
@@ -89,8 +89,8 @@ impl Transfer {
                 check_chunk(chunk, file.received_bytes(), self.offer.file_bytes)?;
                 file.push(&chunk.bytes).await
             }
-            (Stage::Run(file, _), Some(run)) if file.draft.id().uid == run => {
-                check_chunk(chunk, file.received_bytes(), file.draft.id().file_bytes)?;
+            (Stage::Run(file, _), Some(run)) if file.draft.target.uid == run => {
+                check_chunk(chunk, file.received_bytes(), file.draft.target.file_bytes)?;
                 file.push(&chunk.bytes).await
             }
             _ => Err(Refusal::NotWanted),
@@ -116,7 +116,7 @@ impl Transfer {
                     file.write_all().await?;
                 }
                 Stage::Run(file, _) => {
-                    let (run, taken) = (file.draft.id(), file.received_bytes());
+                    let (run, taken) = (file.draft.target, file.received_bytes());
                     if taken != run.file_bytes {
                         return Ok(Remaining::File {
                             run: Some(run),
@@ -190,7 +190,7 @@ impl Transfer {
     pub(super) fn discard(self) {
         match self.stage {
             Stage::Checkpoint(file) => file.draft.discard(),
-            Stage::Run(file, _) => file.draft.discard(),
+            Stage::Run(file, _) => file.draft.remove(),
             _ => {}
         }
     }

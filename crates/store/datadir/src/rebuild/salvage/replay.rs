@@ -79,7 +79,7 @@ impl Salvage {
     ) -> Result<Option<(State, ColdRuns)>, OpenError> {
         let runs = self.run_options(Some(changes));
         runs.disk.create_dir(&runs.dir).context(Part::Run, "create", &changes.join("runs"))?;
-        let mut state = State::empty();
+        let mut state = State::default();
         let cold = match self.base {
             Base::Remains => return Ok(None),
             Base::Nothing => {
