@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::download::Download;
 use crate::checkpoint::restore::{read_runs, verify_queue};
 use crate::checkpoint::snapshot::align_log;
-use crate::codec::{self, SnapshotMeta};
+use crate::codec::{self, Membership, SnapshotMeta};
 use crate::damage::{Damage, DataFile, DataFiles};
 use crate::error::OpenError;
 use crate::options::{Durability, OpenOptions};
@@ -20,7 +20,6 @@ use beanpole_system::chain::Chain;
 use beanpole_system::simulated::reached;
 use beanpole_system::worker::receive;
 use beanpole_wal::background::{Background, BackgroundOptions};
-use beanpole_wal::checkpoint::CheckpointReader;
 use beanpole_wal::error::{Context, Fault, Part, StorageError};
 use beanpole_wal::identity::{self, DataDirectory};
 use beanpole_wal::wal::{self, EntryId, Wal, WalOptions};
@@ -165,8 +164,7 @@ impl Unopened {
             return Ok(false);
         };
         if self.check_log()?.end < applied.index {
-            let mut peers = Vec::from_iter(membership.addresses);
-            peers.retain(|(id, _)| *id != files.owner.member);
+            let mut peers = other_members(files, membership);
             // The leader's next snapshot then needs only its new run files.
             peers.sort_by_key(|(id, _)| *id != applied.member);
             self.damage.set_peers(peers);
@@ -250,17 +248,14 @@ impl Unopened {
         let is_moved = |file: &DataFile| copied.binary_search(file).is_err();
         let runs = files.listed_by(index, &path)?;
         for file in runs.keys().chain([&checkpoint]) {
-            files.verify(
-                *file,
-                &if is_moved(file) { files.path(*file) } else { files.copy_path(*file) },
-            )?;
+            let path = if is_moved(file) { files.path(*file) } else { files.copy_path(*file) };
+            files.verify(*file, &path)?;
         }
         if runs.keys().any(is_moved) {
             return Ok(());
         }
         let cluster = files.owner.cluster;
-        let (states, records) =
-            read_runs(CheckpointReader::open(&*files.disk, &path, cluster, index)?)?;
+        let (states, records) = read_runs(files.checkpoint(index, &path)?)?;
         let (set, _background) = open_runs(&files.disk, files.copy_dir(), cluster, states)?;
         verify_queue(records, &set, |_| ())
     }
@@ -313,12 +308,8 @@ impl Unopened {
     /// Reads and verifies all of the log.
     fn check_log(&self) -> Result<CheckedLog, OpenError> {
         let (files, (options, background)) = (&self.damage.files, self.log_options()?);
-        let log = wal::remains::extent(
-            Arc::clone(&files.disk),
-            &files.dir.join("wal"),
-            options,
-            background.handle(),
-        )?;
+        let (disk, dir) = (Arc::clone(&files.disk), files.dir.join("wal"));
+        let log = wal::remains::check(disk, &dir, options, background.handle())?;
         let [index_min, last] = [log.purged, log.last].map(|id| id.map_or(0, |id| id.index));
         let (end, purged) = (last.max(index_min), log.purged);
         Ok(match files.list("checkpoints")?.last() {
@@ -366,9 +357,8 @@ impl Unopened {
 
     fn log_options(&self) -> Result<(WalOptions, Background), OpenError> {
         let now: Now = Arc::new(|| Duration::ZERO);
-        let background = Background::start(BackgroundOptions::new(Arc::clone(&now)))
-            .map_err(OpenError::Thread)?;
-        Ok((WalOptions { may_create: false, ..WalOptions::new(self.owner(), now) }, background))
+        let background = Background::start(BackgroundOptions::new(Arc::clone(&now)));
+        Ok((WalOptions::new(self.owner(), now), background.map_err(OpenError::Thread)?))
     }
 }
 
@@ -376,16 +366,12 @@ impl Unopened {
 fn peers_in_checkpoints(files: &DataFiles) -> Option<Vec<(u64, String)>> {
     files.list("checkpoints").ok()?.into_iter().rev().find_map(|file| {
         let DataFile::Checkpoint(index) = file else { return None };
-        let reader =
-            CheckpointReader::open(&*files.disk, &files.path(file), files.owner.cluster, index)
-                .ok()?;
+        let reader = files.checkpoint(index, &files.path(file)).ok()?;
         let meta: SnapshotMeta = codec::decode("checkpoint", &reader.info().head.meta).ok()?;
-        Some(
-            meta.membership
-                .addresses
-                .into_iter()
-                .filter(|(id, _)| *id != files.owner.member)
-                .collect(),
-        )
+        Some(other_members(files, meta.membership))
     })
+}
+
+fn other_members(files: &DataFiles, membership: Membership) -> Vec<(u64, String)> {
+    membership.addresses.into_iter().filter(|(id, _)| *id != files.owner.member).collect()
 }

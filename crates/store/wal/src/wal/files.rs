@@ -16,6 +16,7 @@ use beanpole_system::disk::{Disk, DiskFile, remove_if_there};
 const OLD_RESERVE: &str = "reserve";
 
 /// The files in the directory.
+#[derive(Default)]
 pub(super) struct Survey {
     /// Files with the name of a segment, by the number in the name.
     pub(super) named: BTreeMap<u64, SegmentFile>,
@@ -41,14 +42,9 @@ impl Survey {
     /// Reads the heads of all files, and changes nothing.
     pub(super) fn take(shared: &Shared) -> Result<Self, StorageError> {
         let names = shared.disk.list(&shared.dir).context(Part::Log, "list", &shared.dir)?;
-        let mut survey = Self {
-            named: BTreeMap::new(),
-            spares: Vec::new(),
-            blanks: Vec::new(),
-            next_number: 1,
-            has_hard: false,
-        };
+        let mut survey = Self { next_number: 1, ..Self::default() };
         for name in names {
+            let filled = segment::number_after("spare-", &name);
             if name == super::hard::NAME {
                 survey.has_hard = true;
             } else if let Some(number) = segment::number_after("log-", &name) {
@@ -56,16 +52,12 @@ impl Survey {
                 survey.note_number(number);
                 survey.note_head(&found);
                 survey.named.insert(number, found);
-            } else if let Some(serial) = segment::number_after("spare-", &name) {
+            } else if let Some(serial) = filled.or(segment::number_after("blank-", &name)) {
                 shared.spare_names_from(serial);
                 let found = SegmentFile::read(shared, &name)?;
                 survey.note_head(&found);
-                survey.spares.push(found);
-            } else if let Some(serial) = segment::number_after("blank-", &name) {
-                shared.spare_names_from(serial);
-                let found = SegmentFile::read(shared, &name)?;
-                survey.note_head(&found);
-                survey.blanks.push(found);
+                let files = if filled.is_some() { &mut survey.spares } else { &mut survey.blanks };
+                files.push(found);
             } else if name.starts_with(OLD_RESERVE) {
                 survey.blanks.push(SegmentFile::read(shared, &name)?);
             }

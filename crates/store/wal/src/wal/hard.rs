@@ -25,9 +25,10 @@ use super::types::outcome;
 use crate::Owner;
 use crate::blocks::Blocks;
 use crate::error::{Context, Fault, Part, StorageError};
+use crate::head;
 use crate::lock::Inode;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
+use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
 use beanpole_system::disk::{Disk, DiskFile, replace_file};
 
 /// The name of the file.
@@ -57,9 +58,8 @@ pub(super) struct Manifest {
 pub(super) struct Hard {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
-    owner: Owner,
-    generation: u64,
-    state: Manifest,
+    /// The newer slot.
+    slot: Slot,
     /// What another thread is writing to the older slot.
     detached: Option<Manifest>,
 }
@@ -80,7 +80,7 @@ impl OwnHard {
     }
 
     pub(super) fn written(&self, hard: &Hard) {
-        self.generation.store(hard.generation, Ordering::Release);
+        self.generation.store(hard.slot.generation, Ordering::Release);
     }
 
     /// Puts a new file with the same state in its place, and creates `dir` if that is missing. No write may be detached.
@@ -88,8 +88,8 @@ impl OwnHard {
         let mut inode = self.inode.lock();
         disk.create_dir(dir)?;
         // Copies of the lost file stay recognizable as older.
-        let generation = (hard.generation + 2).next_multiple_of(2);
-        *hard = Hard::create_with(disk, dir, hard.owner, generation, hard.state)?;
+        let generation = (hard.slot.generation + 2).next_multiple_of(2);
+        *hard = Hard::create_with(disk, dir, Slot { generation, ..hard.slot })?;
         *inode = Inode::at(disk, &hard.path);
         self.written(hard);
         Ok(())
@@ -103,7 +103,7 @@ impl OwnHard {
         match Hard::open(disk, dir, owner) {
             // One generation is missing if only the newer slot is damaged.
             Ok(found) => {
-                found.generation + 1 < generation
+                found.slot.generation + 1 < generation
                     || Inode::at(disk, &found.path).is_some_and(|it| it != own)
             }
             Err(error) => {
@@ -116,45 +116,36 @@ impl OwnHard {
 impl Hard {
     /// Creates the file for a log without segments. It is durable when this returns.
     pub(super) fn create(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
-        Self::create_with(disk, dir, owner, 0, Manifest::default()).context(
-            Part::Log,
-            "create",
-            &dir.join(NAME),
-        )
+        let slot = Slot { owner, generation: 0, state: Manifest::default() };
+        Self::create_with(disk, dir, slot).context(Part::Log, "create", &dir.join(NAME))
     }
 
-    /// `generation` must be even, because it goes into the first slot.
-    fn create_with(
-        disk: &dyn Disk,
-        dir: &Path,
-        owner: Owner,
-        generation: u64,
-        state: Manifest,
-    ) -> io::Result<Self> {
+    /// The generation must be even, because it goes into the first slot.
+    fn create_with(disk: &dyn Disk, dir: &Path, slot: Slot) -> io::Result<Self> {
         let path = dir.join(NAME);
         let mut contents = vec![0; FILE_BYTES];
-        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, generation, &state));
+        contents[..SLOT_BYTES].copy_from_slice(&encode(&slot));
         replace_file(disk, dir, NAME, &contents)?;
         let file = disk.open(&path)?;
-        Ok(Self { path, file, owner, generation, state, detached: None })
+        Ok(Self { path, file, slot, detached: None })
     }
 
     /// Opens the file, and reads the newer of its valid slots.
     pub(super) fn open(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
         let path = dir.join(NAME);
         let file = disk.open(&path).context(Part::Log, "open", &path)?;
-        let mut found = None;
+        let mut valid = Vec::new();
         for slot in 0..2 {
             let mut bytes = [0; SLOT_BYTES];
             match file.read_exact_at(&mut bytes, (slot * SLOT_STRIDE) as u64) {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 read => {
                     read.context(Part::Log, "read", &path)?;
-                    found = newer(found, decode(&bytes, &path)?);
+                    valid.extend(decode(&bytes, &path)?);
                 }
             }
         }
-        let Some(slot) = found else {
+        let Some(slot) = valid.into_iter().max_by_key(|slot| slot.generation) else {
             return Err(unreadable(path));
         };
         if slot.owner != owner {
@@ -162,18 +153,11 @@ impl Hard {
             let fault = Fault::Foreign { expected: owner.to_string(), found: found.to_string() };
             return Err(Part::Log.fault(path, fault));
         }
-        Ok(Self {
-            path,
-            file,
-            owner,
-            generation: slot.generation,
-            state: slot.state,
-            detached: None,
-        })
+        Ok(Self { path, file, slot, detached: None })
     }
 
     pub(super) fn state(&self) -> Manifest {
-        self.state
+        self.slot.state
     }
 
     /// Writes and syncs the older slot. `Fault::NoRoom` means that nothing has changed. This replaces a detached
@@ -183,8 +167,7 @@ impl Hard {
         written.context_of_change(Part::Log, "write", &self.path)?;
         outcome(self.file.sync_data()).context(Part::Log, "sync", &self.path)?;
         // Not earlier: a second attempt after `NoRoom` must not overwrite the valid slot.
-        self.generation += 1;
-        (self.state, self.detached) = (state, None);
+        (self.slot, self.detached) = (self.slot.next(state), None);
         Ok(())
     }
 
@@ -202,8 +185,7 @@ impl Hard {
     /// Notes that the detached write is durable, unless it was replaced.
     pub(super) fn confirm(&mut self) {
         if let Some(state) = self.detached.take() {
-            self.generation += 1;
-            self.state = state;
+            self.slot = self.slot.next(state);
         }
     }
 
@@ -211,34 +193,34 @@ impl Hard {
     fn older_slot(&self, state: &Manifest) -> Blocks {
         let is_cut = planted::is(Bug::DamageTruncated);
         assert!(
-            is_cut || state.durable_sequence >= self.state.durable_sequence,
+            is_cut || state.durable_sequence >= self.slot.state.durable_sequence,
             "{state:?} after {:?}",
-            self.state
+            self.slot.state
         );
-        let generation = self.generation + 1;
+        let next = self.slot.next(*state);
         let mut block = [0; SLOT_STRIDE];
-        block[..SLOT_BYTES].copy_from_slice(&encode(self.owner, generation, state));
-        Blocks::new((generation % 2) * SLOT_STRIDE as u64, &block)
+        block[..SLOT_BYTES].copy_from_slice(&encode(&next));
+        Blocks::new((next.generation % 2) * SLOT_STRIDE as u64, &block)
     }
 }
 
+/// The contents of a slot.
+#[derive(Clone, Copy)]
 struct Slot {
     owner: Owner,
     generation: u64,
     state: Manifest,
 }
 
-fn newer(one: Option<Slot>, other: Option<Slot>) -> Option<Slot> {
-    match (one, other) {
-        (Some(one), Some(other)) if one.generation > other.generation => Some(one),
-        (one, other) => other.or(one),
+impl Slot {
+    fn next(self, state: Manifest) -> Self {
+        Self { generation: self.generation + 1, state, ..self }
     }
 }
 
-fn encode(owner: Owner, generation: u64, state: &Manifest) -> [u8; SLOT_BYTES] {
+fn encode(Slot { owner, generation, state }: &Slot) -> [u8; SLOT_BYTES] {
     let purged = state.purged.unwrap_or_default();
     let mut slot = [0; SLOT_BYTES];
-    slot[0..8].copy_from_slice(&MAGIC.to_le_bytes());
     slot[12..16].copy_from_slice(&VERSION.to_le_bytes());
     slot[16..32].copy_from_slice(&owner.cluster.to_le_bytes());
     slot[32..40].copy_from_slice(&owner.member.to_le_bytes());
@@ -250,9 +232,7 @@ fn encode(owner: Owner, generation: u64, state: &Manifest) -> [u8; SLOT_BYTES] {
     slot[80..88].copy_from_slice(&purged.term.to_le_bytes());
     slot[88..96].copy_from_slice(&purged.member.to_le_bytes());
     slot[96..104].copy_from_slice(&purged.index.to_le_bytes());
-    let crc = head_crc(&slot);
-    slot[8..12].copy_from_slice(&crc.to_le_bytes());
-    slot
+    head::seal(slot, MAGIC)
 }
 
 /// The error when no slot is valid, or the file is missing although there are segments.
@@ -261,7 +241,7 @@ pub(super) fn unreadable(path: PathBuf) -> StorageError {
 }
 
 fn decode(slot: &[u8; SLOT_BYTES], path: &Path) -> Result<Option<Slot>, StorageError> {
-    if u64_at(slot, 0) != MAGIC || u32_at(slot, 8) != head_crc(slot) {
+    if !head::is_sealed(slot, MAGIC) {
         return Ok(None);
     }
     let version = u32_at(slot, 12);

@@ -12,7 +12,7 @@
 //!
 //! Read on in `thread` (the loop), `writer` (how a group is written), `spares` (the files that it owns),
 //! `recovery` (how a log is
-//! opened), `record`, `segment` and `hard` (the formats), `index` and `reader` (reading), `verification` (finding
+//! opened), `tail` (the state at its end), `record`, `segment` and `hard` (the formats), `index` and `reader` (reading), `verification` (finding
 //! damage while the log is open), `remains` (what is left of a damaged log).
 
 use std::path::Path;
@@ -46,6 +46,7 @@ mod replay;
 mod segment;
 mod shared;
 mod spares;
+mod tail;
 mod thread;
 mod types;
 mod verification;

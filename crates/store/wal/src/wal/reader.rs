@@ -7,8 +7,8 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::EntryId;
-use super::index::Extent;
 use super::record::{ALIGNMENT, Frame, HEADER_BYTES, Header, Invalid, Kind, record_bytes};
+use super::segment::Segment;
 use super::shared::Shared;
 use super::types::next_after;
 use crate::Owner;
@@ -135,63 +135,42 @@ pub(super) fn read(
     let extents = shared.index.lock().extents(from, to, bytes_max);
     let purged = |first| Part::Log.fault(&shared.dir, Fault::Purged { from, first });
     let extents = extents.map_err(purged)?;
-    let mut batch = Batch { entries: Vec::new(), bytes: 0, bytes_max };
+    let (mut entries, mut bytes) = (Vec::<(EntryId, Bytes)>::new(), 0);
     for extent in extents {
-        let path = &extent.segment.path;
+        let Segment { number, bytes: end, path, .. } = &*extent.segment;
         let file = shared.disk.open(path).context(Part::Log, "open", path).map_err(|error| {
             // A purge may have removed the file since the index was read.
             let first = next_after(shared.index.lock().purged());
             if from < first { purged(first) } else { error }
         })?;
-        if !batch.read(shared.options.owner, &extent, &*file)? {
-            break;
-        }
-    }
-    Ok(batch.entries)
-}
-
-/// The entries of one call of [`read`].
-struct Batch {
-    entries: Vec<(EntryId, Bytes)>,
-    bytes: usize,
-    bytes_max: usize,
-}
-
-impl Batch {
-    /// Reads the entries of an extent. Returns false if the byte limit is reached.
-    fn read(
-        &mut self,
-        owner: Owner,
-        extent: &Extent,
-        file: &dyn DiskFile,
-    ) -> Result<bool, StorageError> {
-        let segment = &*extent.segment;
-        let mut scanner = Scanner::new(file, owner, segment.number, segment.bytes);
+        let mut scanner = Scanner::new(&*file, shared.options.owner, *number, *end);
         let mut offset = extent.offset;
         loop {
-            let read = scanner.written_record(offset).context(Part::Log, "read", &segment.path)?;
-            let record = read.map_err(|_| lost_record(&segment.path, offset))?;
+            let read = scanner.written_record(offset).context(Part::Log, "read", path)?;
+            let record = read.map_err(|_| lost_record(path, offset))?;
             offset += record.bytes;
             let index = record.header.id.index;
             if record.header.kind != Kind::Entry || index < extent.from {
                 continue;
             }
             let payload = scanner.payload(&record);
-            let is_enough = self.bytes + payload.len() > self.bytes_max;
-            if is_enough && !self.entries.is_empty() {
-                return Ok(false);
+            bytes += payload.len();
+            if bytes > bytes_max && !entries.is_empty() {
+                return Ok(entries);
             }
-            let expected = self.entries.last().map_or(extent.from, |(id, _)| id.index + 1);
-            if index != expected {
-                return Err(lost_record(&segment.path, offset - record.bytes));
+            if index != entries.last().map_or(extent.from, |(id, _)| id.index + 1) {
+                return Err(lost_record(path, offset - record.bytes));
             }
-            self.bytes += payload.len();
-            self.entries.push((record.header.id, Bytes::copy_from_slice(payload)));
+            entries.push((record.header.id, Bytes::copy_from_slice(payload)));
             if index + 1 >= extent.to {
-                return Ok(self.bytes < self.bytes_max);
+                break;
             }
         }
+        if bytes >= bytes_max {
+            break;
+        }
     }
+    Ok(entries)
 }
 
 /// The error when a record that was written or read before cannot be read.

@@ -35,27 +35,27 @@ pub(super) const NUMBER_MAX: u64 = u64::MAX / 2;
 
 const MAGIC: u32 = 0x3163_6572; // "rec1"
 
-/// The kinds of records.
+/// The kinds of records, with their codes on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// An entry of the Raft log.
-    Entry,
+    Entry = 1,
     /// The payload is the vote.
-    Vote,
+    Vote = 2,
     /// Entries after this one are removed.
-    Truncate,
+    Truncate = 3,
     /// All entries are removed.
-    Clear,
+    Clear = 4,
     /// Entries up to this one are purged.
-    Purge,
+    Purge = 5,
     /// The payload is the caller's note.
-    Note,
+    Note = 6,
     /// Has no payload. Its *synced upto* proves that the records before it were synced.
-    Mark,
+    Mark = 7,
     /// The last record of its segment.
-    Seal,
+    Seal = 8,
     /// The payload is zeros, so that the next group begins in a block of its own. From format 4.
-    Padding,
+    Padding = 9,
 }
 
 /// A record without its payload.
@@ -110,7 +110,7 @@ impl Frame {
         debug_assert_eq!(record.len(), record_bytes(header.length as usize));
         debug_assert_eq!(header.segment, self.segment);
         record[0..4].copy_from_slice(&MAGIC.to_le_bytes());
-        record[8..12].copy_from_slice(&header.kind.code().to_le_bytes());
+        record[8..12].copy_from_slice(&(header.kind as u32).to_le_bytes());
         record[12..16].copy_from_slice(&header.length.to_le_bytes());
         record[16..24].copy_from_slice(&header.segment.to_le_bytes());
         record[24..32].copy_from_slice(&header.sequence.to_le_bytes());
@@ -220,22 +220,8 @@ impl Kind {
         Self::Padding,
     ];
 
-    fn code(self) -> u32 {
-        match self {
-            Self::Entry => 1,
-            Self::Vote => 2,
-            Self::Truncate => 3,
-            Self::Clear => 4,
-            Self::Purge => 5,
-            Self::Note => 6,
-            Self::Mark => 7,
-            Self::Seal => 8,
-            Self::Padding => 9,
-        }
-    }
-
     fn from_code(code: u32) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.code() == code)
+        Self::ALL.into_iter().find(|kind| *kind as u32 == code)
     }
 }
 

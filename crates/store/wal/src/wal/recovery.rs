@@ -21,8 +21,9 @@ use super::record::{Frame, HEADER_BYTES};
 use super::replay::Replay;
 use super::segment::{HEAD_BYTES, Head, OpenSegment, Segment};
 use super::shared::{Shared, Spare};
+use super::tail::Tail;
 use super::types::next_after;
-use super::writer::{Position, REST_PART, SEAL_BYTES, Writer};
+use super::writer::{REST_PART, SEAL_BYTES, Writer};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -38,7 +39,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     let mut hard = open_hard(shared, &survey)?;
     let mut chain = survey.chain(hard.state(), shared)?;
     let mut replay = replay(&survey, &chain, &hard)?;
-    fill_index(shared, &survey, &chain, &mut replay)?;
+    fill_index(shared, &survey, &chain, &mut replay.tail)?;
     // The log is valid. Nothing was changed before this line.
     survey.take_spares(shared)?;
     survey.remove_unbegun(shared, chain.last().copied().unwrap_or(0))?;
@@ -47,11 +48,12 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     let copy = Copy { shared, number: next_number, old: old.and_then(|old| survey.source(old)) };
     copy.keep_torn_tail(&replay);
     let (segment, last_crc) = retry_with_more_space(shared, || copy.make(&replay))?;
-    replay.chain = last_crc;
+    replay.tail.chain = last_crc;
     add_to_index(shared, &segment.listed, old);
     chain.push(segment.number);
-    let (first, durable_sequence) = (chain[0], replay.sequence - 1);
-    let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
+    let (first, durable_sequence) = (chain[0], replay.tail.sequence - 1);
+    let state =
+        Manifest { first, active: segment.number, durable_sequence, purged: replay.tail.purged };
     retry_with_more_space(shared, || hard.write(state))?;
     let hard_path = shared.dir.join(hard::NAME);
     if shared.is_outmoded(&hard_path) {
@@ -59,32 +61,26 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
         recreated.context(Part::Log, "create", &hard_path)?;
     }
     survey.recycle_others(shared, &chain)?;
-    if let Some(vote) = replay.vote.clone().filter(|_| !replay.is_vote_repeated) {
+    if let Some(vote) = replay.tail.vote.clone().filter(|_| !replay.is_vote_repeated) {
         // The first write of the last segment was torn, and a purge may remove the older ones.
         shared.queue.push(Op::Vote { vote, done: Box::new(|| {}) });
     }
-    if let Some(upto) = replay.purged.filter(|_| replay.lacks_purge) {
+    if let Some(upto) = replay.tail.purged.filter(|_| replay.lacks_purge) {
         // Without the record, the next start would take the gap before the next entry for damage.
         shared.queue.push(Op::Purge { upto });
     }
-    let recovered = Recovered {
-        vote: replay.vote.clone(),
-        purged: replay.purged,
-        last: replay.last,
-        note: replay.note.clone(),
-        torn_bytes: replay.end.torn_bytes,
-    };
-    Ok((Writer::new(shared.clone(), position(segment, replay, next_number + 1), hard), recovered))
+    let recovered = replay.recovered();
+    Ok((Writer::new(shared.clone(), segment, replay, next_number + 1, hard), recovered))
 }
 
-/// Finds what [`recover`] would refuse, and changes nothing. Returns the log's replay.
-pub(super) fn check(shared: &Shared) -> Result<Replay, StorageError> {
+/// Finds what [`recover`] would refuse, and changes nothing.
+pub(super) fn check(shared: &Shared) -> Result<Recovered, StorageError> {
     let survey = Survey::take(shared)?;
     let hard = open_hard(shared, &survey)?;
     let chain = survey.chain(hard.state(), shared)?;
     let mut replay = replay(&survey, &chain, &hard)?;
-    fill_index(shared, &survey, &chain, &mut replay)?;
-    Ok(replay)
+    fill_index(shared, &survey, &chain, &mut replay.tail)?;
+    Ok(replay.recovered())
 }
 
 /// Adds the new segment to the index, in place of `old`.
@@ -96,30 +92,13 @@ fn add_to_index(shared: &Shared, segment: &Arc<Segment>, old: Option<u64>) {
     index.add_segment(segment.clone());
 }
 
-fn position(segment: OpenSegment, replay: Replay, next_number: u64) -> Position {
-    Position {
-        segment,
-        offset: replay.end.offset,
-        is_sealed: replay.end.is_sealed,
-        sequence: replay.sequence,
-        chain: replay.chain,
-        last: replay.last,
-        purged: replay.purged,
-        vote: replay.vote,
-        note: replay.note,
-        position: replay.position,
-        next_number,
-    }
-}
-
 fn open_hard(shared: &Shared, survey: &Survey) -> Result<Hard, StorageError> {
     let (dir, owner) = (&shared.dir, shared.options.owner);
     if survey.has_hard {
         return Hard::open(&*shared.disk, dir, owner);
     }
     if !survey.named.is_empty() {
-        let file = dir.join(hard::NAME);
-        return Err(hard::unreadable(file));
+        return Err(hard::unreadable(dir.join(hard::NAME)));
     }
     if !shared.options.may_create {
         return Err(Part::Log.fault(dir, Fault::Missing));
@@ -139,8 +118,8 @@ fn replay(survey: &Survey, chain: &[u64], hard: &Hard) -> Result<Replay, Storage
         }
     }
     if let Some(purged) = hard.state().purged {
-        replay.lacks_purge = next_after(replay.last) <= purged.index;
-        replay.purge(purged);
+        replay.lacks_purge = next_after(replay.tail.last) <= purged.index;
+        replay.tail.purge(purged);
     }
     Ok(replay)
 }
@@ -151,38 +130,32 @@ fn fill_index(
     shared: &Shared,
     survey: &Survey,
     chain: &[u64],
-    replay: &mut Replay,
+    tail: &mut Tail,
 ) -> Result<(), StorageError> {
     let sealed = chain.iter().take(chain.len().saturating_sub(1)).map(|number| {
         let (head, found) = survey.source(*number).expect("a chain is made of segments with heads");
-        Arc::new(Segment {
-            number: *number,
-            bytes: head.bytes.min(found.file_bytes),
-            last_before: head.last,
-            is_filled: head.is_filled.into(),
-            path: found.path.clone(),
-        })
+        Arc::new(Segment::new(head, found.file_bytes, found.path.clone()))
     });
     let segments = sealed.map(Event::Segment);
     let written = Written {
         ticket: 0,
-        next_index: next_after(replay.last),
-        next_sequence: replay.sequence,
-        position: replay.position,
+        next_index: next_after(tail.last),
+        next_sequence: tail.sequence,
+        position: tail.position,
         records: 0,
     };
     let mut index = shared.index.lock();
-    if let Some(purged) = replay.purged {
+    if let Some(purged) = tail.purged {
         index.purge(purged);
     }
-    index.update(segments.chain(replay.events.drain(..)), written);
-    let expected = next_after(replay.purged);
-    let found = index.first_held().unwrap_or(next_after(replay.last));
-    if expected < found && expected < next_after(replay.last) {
+    index.update(segments.chain(tail.events.drain(..)), written);
+    let expected = next_after(tail.purged);
+    let found = index.first_held().unwrap_or(next_after(tail.last));
+    if expected < found && expected < next_after(tail.last) {
         let why = format!("entries from {expected} to before {found} are missing");
         return Err(Part::Log.damaged(&shared.dir, 0, why));
     }
-    shared.queue.set_start(next_after(replay.last), expected);
+    shared.queue.set_start(next_after(tail.last), expected);
     Ok(())
 }
 
@@ -243,20 +216,13 @@ impl Copy<'_> {
             bytes: spare.bytes,
             previous: self.old.map_or(0, |(old, _)| old.previous),
             replaces: self.old.map_or(0, |(old, _)| old.number),
-            first_sequence: self.old.map_or(replay.sequence, |(old, _)| old.first_sequence),
-            chain: self.old.map_or(replay.chain, |(old, _)| old.chain),
-            last: self.old.map_or(replay.last, |(old, _)| old.last),
+            first_sequence: self.old.map_or(replay.tail.sequence, |(old, _)| old.first_sequence),
+            chain: self.old.map_or(replay.tail.chain, |(old, _)| old.chain),
+            last: self.old.map_or(replay.tail.last, |(old, _)| old.last),
             is_filled: spare.is_filled,
         };
-        let last_before = head.last;
-        let segment = Segment {
-            number: self.number,
-            bytes: spare.bytes,
-            last_before,
-            is_filled: spare.is_filled.into(),
-            path: spare.path.clone(),
-        }
-        .with_file(Arc::clone(&spare.file));
+        let segment = Segment::new(&head, spare.bytes, spare.path.clone());
+        let segment = segment.with_file(Arc::clone(&spare.file));
         let chain = self.copy_records(&head, replay.end.offset, &segment)?;
         // The head is written last, so that a segment with a head has all records.
         segment.sync().context(Part::Log, "sync", &segment.path)?;
@@ -284,16 +250,9 @@ impl Copy<'_> {
         rewrite(&*file, &path, synced_end(old, found, replay)?..used)?;
         let torn = replay.end.torn_bytes;
         write_zeros(&*file, used, torn).context_of_change(Part::Log, "write", &path)?;
-        let segment = Segment {
-            number: old.number,
-            bytes: old.bytes.min(found.file_bytes),
-            last_before: old.last,
-            is_filled: old.is_filled.into(),
-            path,
-        }
-        .with_file(file);
+        let segment = Segment::new(old, found.file_bytes, path).with_file(file);
         segment.sync().context(Part::Log, "sync", &segment.path)?;
-        Ok((segment, replay.chain))
+        Ok((segment, replay.tail.chain))
     }
 
     /// The wanted and the minimum length of the new segment. They are in proportion to the copied

@@ -6,7 +6,6 @@
 //! Every gap counts as damage, even one that a start takes for a torn write. Nothing on the disk proves that the last
 //! sync has succeeded, so the records behind such a gap may have been acknowledged.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,10 +16,11 @@ use super::record::{ALIGNMENT, Kind};
 use super::segment::{self, HEAD_BYTES, Head};
 use super::shared::Shared;
 use super::types::next_after;
-use super::{EntryId, WalOptions, recovery};
+use super::{EntryId, Recovered, WalOptions, recovery};
 use crate::Owner;
 use crate::background::BackgroundHandle;
 use crate::error::{Context, Part, StorageError};
+use crate::search::list_if_there;
 use beanpole_system::disk::{Disk, DiskFile};
 
 /// What is left of a log.
@@ -65,16 +65,7 @@ pub enum Content {
     Note(Bytes),
 }
 
-/// Where an intact log begins and ends.
-#[derive(Clone, Copy, Debug)]
-pub struct Extent {
-    /// The last entry that was purged.
-    pub purged: Option<EntryId>,
-    /// The last entry.
-    pub last: Option<EntryId>,
-}
-
-/// Finds what a start would refuse in the log in `dir`. Returns the last entry that was purged.
+/// Finds what a start would refuse in the log in `dir`. Else returns what it would recover.
 ///
 /// # Errors
 /// As [`Wal::open`](super::Wal::open).
@@ -83,22 +74,8 @@ pub fn check(
     dir: &Path,
     options: WalOptions,
     background: BackgroundHandle,
-) -> Result<Option<EntryId>, StorageError> {
-    Ok(extent(disk, dir, options, background)?.purged)
-}
-
-/// Like [`check`], but also returns the last entry.
-///
-/// # Errors
-/// As [`check`].
-pub fn extent(
-    disk: Arc<dyn Disk>,
-    dir: &Path,
-    options: WalOptions,
-    background: BackgroundHandle,
-) -> Result<Extent, StorageError> {
-    let replay = recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))?;
-    Ok(Extent { purged: replay.purged, last: replay.last })
+) -> Result<Recovered, StorageError> {
+    recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))
 }
 
 /// The owner of the first segment in `dir` whose head can be read.
@@ -116,12 +93,8 @@ impl LogRemains {
     /// # Errors
     /// An error of the disk.
     pub fn open(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
-        let names = match disk.list(dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            names => names.context(Part::Log, "list", dir)?,
-        };
         let mut segments = Vec::new();
-        for name in names {
+        for name in list_if_there(disk, dir).context(Part::Log, "list", dir)? {
             let Some(number) = segment::number_after("log-", &name) else { continue };
             let path = dir.join(name);
             let file = disk.open(&path).context(Part::Log, "open", &path)?;

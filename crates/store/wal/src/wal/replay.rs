@@ -7,39 +7,30 @@
 
 use bytes::Bytes;
 
-use super::EntryId;
 use super::files::SegmentFile;
-use super::index::{Event, Point, PointRule};
 use super::reader::{Record, Scanner};
 use super::record::{ALIGNMENT, Invalid, Kind};
 use super::segment::{HEAD_BYTES, Head};
+use super::tail::Tail;
 use super::types::next_after;
+use super::{EntryId, Recovered};
 use crate::error::{Context, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::disk::BLOCK_BYTES;
 use beanpole_system::simulated::reached;
 
 /// The state of the log after the records that were read.
+#[derive(Default)]
 pub(super) struct Replay {
-    /// The sequence of the next record.
-    pub(super) sequence: u64,
-    /// The CRC of the last record.
-    pub(super) chain: u32,
+    pub(super) tail: Tail,
     /// All records up to this sequence were synced.
     pub(super) synced_upto: u64,
-    pub(super) last: Option<EntryId>,
-    pub(super) purged: Option<EntryId>,
-    pub(super) vote: Option<Bytes>,
     /// Whether the last segment has a record of the vote.
     pub(super) is_vote_repeated: bool,
-    pub(super) note: Option<Bytes>,
     /// Whether only `hard` says that the log continues after a later entry than its last one.
     pub(super) lacks_purge: bool,
-    pub(super) events: Vec<Event>,
-    pub(super) position: u64,
     /// The end of the last segment.
     pub(super) end: End,
-    points: PointRule,
 }
 
 /// How the last segment ends.
@@ -56,21 +47,16 @@ pub(super) struct End {
 impl Replay {
     /// The state before the first record. `durable_sequence` is that of the file `hard`.
     pub(super) fn new(durable_sequence: u64) -> Self {
-        Self {
-            sequence: 1,
-            chain: 0,
-            synced_upto: durable_sequence,
-            last: None,
-            purged: None,
-            vote: None,
-            is_vote_repeated: false,
-            note: None,
-            lacks_purge: false,
-            events: Vec::new(),
-            position: 0,
-            end: End { offset: HEAD_BYTES as u64, ..End::default() },
-            points: PointRule::default(),
-        }
+        let tail = Tail { sequence: 1, ..Tail::default() };
+        let end = End { offset: HEAD_BYTES as u64, ..End::default() };
+        Self { tail, synced_upto: durable_sequence, end, ..Self::default() }
+    }
+
+    /// What the caller is told of the log.
+    pub(super) fn recovered(&self) -> Recovered {
+        let Tail { vote, purged, last, note, .. } = &self.tail;
+        let (vote, note) = (vote.clone(), note.clone());
+        Recovered { vote, purged: *purged, last: *last, note, torn_bytes: self.end.torn_bytes }
     }
 
     /// Reads the next segment.
@@ -82,15 +68,16 @@ impl Replay {
     ) -> Result<(), StorageError> {
         let damaged = |offset, why: String| Part::Log.damaged(&found.path, offset, why);
         if is_oldest {
-            (self.sequence, self.chain, self.last) = (head.first_sequence, head.chain, head.last);
+            let tail = &mut self.tail;
+            (tail.sequence, tail.chain, tail.last) = (head.first_sequence, head.chain, head.last);
         }
-        if (head.first_sequence, head.chain) != (self.sequence, self.chain) {
-            let (expected, found) = (self.sequence, head.first_sequence);
+        if (head.first_sequence, head.chain) != (self.tail.sequence, self.tail.chain) {
+            let (expected, found) = (self.tail.sequence, head.first_sequence);
             return Err(damaged(0, out_of_order(expected, found)));
         }
         // All earlier records are synced before a segment is begun.
         self.synced_upto = self.synced_upto.max(head.first_sequence - 1);
-        self.points.demand();
+        self.tail.points.demand();
         self.is_vote_repeated = false;
         self.end = End { offset: HEAD_BYTES as u64, ..End::default() };
         let bytes = head.bytes.min(found.file_bytes);
@@ -115,14 +102,15 @@ impl Replay {
         if self.end.is_sealed {
             return Ok(());
         }
-        let (sequence, synced_upto) = (self.sequence, self.sequence.max(self.synced_upto));
+        let (sequence, synced_upto) =
+            (self.tail.sequence, self.tail.sequence.max(self.synced_upto));
         Err(Part::Log.damaged(&found.path, self.end.offset, unreadable(sequence, synced_upto)))
     }
 
     fn record(&mut self, record: &Record, payload: &[u8]) -> Result<(), String> {
         let header = &record.header;
-        if header.sequence != self.sequence || header.chain != self.chain {
-            return Err(out_of_order(self.sequence, header.sequence));
+        if header.sequence != self.tail.sequence || header.chain != self.tail.chain {
+            return Err(out_of_order(self.tail.sequence, header.sequence));
         }
         let (sequence, synced_upto) = (header.sequence, header.synced_upto);
         if synced_upto >= sequence {
@@ -130,63 +118,41 @@ impl Replay {
             // start would miss records that never existed.
             return Err(unreadable(sequence, synced_upto));
         }
-        let offset = self.end.offset;
         match header.kind {
-            Kind::Entry => self.entry(header.id, header.segment, offset)?,
+            Kind::Entry => self.entry(header.id)?,
             Kind::Truncate => self.truncate(Some(header.id))?,
             Kind::Clear => self.truncate(None)?,
-            Kind::Purge => self.purge(header.id),
+            Kind::Purge => self.tail.purge(header.id),
             Kind::Vote => {
-                self.vote = Some(Bytes::copy_from_slice(payload));
+                self.tail.vote = Some(Bytes::copy_from_slice(payload));
                 self.is_vote_repeated = true;
             }
-            Kind::Note => self.note = Some(Bytes::copy_from_slice(payload)),
+            Kind::Note => self.tail.note = Some(Bytes::copy_from_slice(payload)),
             Kind::Mark | Kind::Padding => {}
             Kind::Seal => self.end.is_sealed = true,
         }
-        self.sequence += 1;
-        self.chain = record.crc;
+        self.tail.count(header, record.crc, self.end.offset, record.bytes);
         self.synced_upto = self.synced_upto.max(header.synced_upto);
         self.end.offset += record.bytes;
-        self.position += record.bytes;
-        self.points.add_bytes(record.bytes);
         Ok(())
     }
 
-    fn entry(&mut self, id: EntryId, segment: u64, offset: u64) -> Result<(), String> {
-        let expected = next_after(self.last);
+    fn entry(&mut self, id: EntryId) -> Result<(), String> {
+        let expected = next_after(self.tail.last);
         if id.index != expected {
             return Err(misplaced(expected, id.index));
         }
-        self.last = Some(id);
-        if self.points.is_due_at_entry() {
-            let (index, position) = (id.index, self.position);
-            self.events.push(Event::Point(Point { index, segment, offset, position }));
-        }
+        self.tail.last = Some(id);
         Ok(())
     }
 
     fn truncate(&mut self, last: Option<EntryId>) -> Result<(), String> {
-        let expected = next_after(self.last).max(next_after(self.purged));
+        let expected = next_after(self.tail.last).max(next_after(self.tail.purged));
         if let Some(beyond) = last.filter(|last| last.index >= expected) {
             return Err(misplaced(expected, beyond.index));
         }
-        let keeps_purged = next_after(last) <= next_after(self.purged);
-        self.last = if keeps_purged { self.purged } else { last };
-        self.events.push(Event::Cut { next: next_after(self.last) });
-        self.points.demand();
+        self.tail.truncate(last);
         Ok(())
-    }
-
-    /// Applies a purge point, from a record or from `hard`.
-    pub(super) fn purge(&mut self, upto: EntryId) {
-        if next_after(self.purged) <= upto.index {
-            self.purged = Some(upto);
-            if next_after(self.last) <= upto.index {
-                self.last = Some(upto);
-                self.points.demand();
-            }
-        }
     }
 
     /// Decides whether the invalid record at the end is damaged or an incomplete write, whose
@@ -205,14 +171,15 @@ impl Replay {
             if let Ok(record) = scanner.record(place).context(Part::Log, "read", &found.path)? {
                 // A valid record after the invalid one proves what was synced before it.
                 self.synced_upto = self.synced_upto.max(record.header.synced_upto);
-                if place.is_multiple_of(BLOCK_BYTES as u64) && self.synced_upto < self.sequence {
+                if place.is_multiple_of(BLOCK_BYTES as u64) && self.synced_upto < self.tail.sequence
+                {
                     reached("log group durable behind a torn one");
                 }
                 offset = place + record.bytes;
                 tail_end = offset;
             }
         }
-        let (sequence, synced_upto) = (self.sequence, self.synced_upto);
+        let (sequence, synced_upto) = (self.tail.sequence, self.synced_upto);
         if synced_upto >= sequence && !planted::is(Bug::DamageTruncated) {
             return Err(Part::Log.damaged(&found.path, start, unreadable(sequence, synced_upto)));
         }

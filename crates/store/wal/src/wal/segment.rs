@@ -15,7 +15,8 @@ use super::record::NUMBER_MAX;
 use crate::Owner;
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Fault, Part, StorageError};
-use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
+use crate::head;
+use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
 use beanpole_system::disk::DiskFile;
 
 /// The length of the head, which precedes the first record.
@@ -73,6 +74,12 @@ pub(super) struct Head {
 }
 
 impl Segment {
+    /// The segment with this head, in a file of `file_bytes`.
+    pub(super) fn new(head: &Head, file_bytes: u64, path: PathBuf) -> Self {
+        let (bytes, is_filled) = (head.bytes.min(file_bytes), head.is_filled.into());
+        Self { number: head.number, bytes, last_before: head.last, is_filled, path }
+    }
+
     /// Whether every byte of the file was written and synced.
     pub(super) fn is_filled(&self) -> bool {
         self.is_filled.load(Ordering::Relaxed)
@@ -121,7 +128,6 @@ impl Head {
     pub(super) fn encode(&self) -> [u8; HEAD_BYTES] {
         let last = self.last.unwrap_or_default();
         let mut head = [0; HEAD_BYTES];
-        head[0..8].copy_from_slice(&MAGIC.to_le_bytes());
         head[12..16].copy_from_slice(&VERSION.to_le_bytes());
         head[16..32].copy_from_slice(&self.owner.cluster.to_le_bytes());
         head[32..40].copy_from_slice(&self.owner.member.to_le_bytes());
@@ -136,9 +142,7 @@ impl Head {
         head[96..104].copy_from_slice(&last.member.to_le_bytes());
         head[104..112].copy_from_slice(&last.index.to_le_bytes());
         head[112..116].copy_from_slice(&u32::from(self.is_filled).to_le_bytes());
-        let crc = head_crc(&head);
-        head[8..12].copy_from_slice(&crc.to_le_bytes());
-        head
+        head::seal(head, MAGIC)
     }
 
     /// `None` if the head is invalid.
@@ -149,7 +153,7 @@ impl Head {
         head: &[u8; HEAD_BYTES],
         file: &Path,
     ) -> Result<Option<Self>, StorageError> {
-        if u64_at(head, 0) != MAGIC || u32_at(head, 8) != head_crc(head) {
+        if !head::is_sealed(head, MAGIC) {
             return Ok(None);
         }
         let version = u32_at(head, 12);

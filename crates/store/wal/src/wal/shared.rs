@@ -14,6 +14,7 @@ use super::queue::Queue;
 use super::types::LogNeeds;
 use super::{Fatal, WalOptions};
 use crate::background::BackgroundHandle;
+use crate::error::StorageError;
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_system::histogram::{Histogram, REPLY_TIMES};
 use beanpole_system::worker::Signal;
@@ -117,6 +118,12 @@ impl Shared {
             spares: Mutex::default(),
             serial: AtomicU64::new(1),
         }
+    }
+
+    /// Ends the log: drops all operations, and reports the error.
+    pub(super) fn fail(&self, error: StorageError) {
+        self.queue.fail();
+        (self.fatal)(error);
     }
 
     /// Wakes the log thread, wherever it waits for the end of an overlapping write.

@@ -13,9 +13,9 @@ use super::segment::{self, Segment};
 use super::shared::{ROOM_RETRY_EVERY, Shared, Spare, Spares};
 use super::types::{LogNeeds, OwnedLog};
 use crate::allocation;
-use crate::background::{Job, Lane, Step, ZeroFill};
+use crate::background::{Lane, ZeroFill, once};
 use crate::error::{Context, Fault, Part, StorageError};
-use beanpole_system::disk::{Disk, DiskFile, is_full, remove_if_there};
+use beanpole_system::disk::{DiskFile, is_full, remove_if_there};
 use beanpole_system::draft::DraftFile;
 
 /// With these, the log goes on in one file while a checkpoint frees another.
@@ -66,6 +66,19 @@ impl LogFiles {
         lengths.sort_unstable();
         let file_bytes = lengths.iter().rev().nth(1).copied().unwrap_or(0);
         Ok(OwnedLog { file_bytes, is_refused, is_cramped })
+    }
+}
+
+impl Spares {
+    /// Takes the first spare with the lowest `rank` that has `needed` bytes. One without a rank is not taken.
+    fn take_best<R: Ord>(
+        &mut self,
+        needed: u64,
+        rank: impl Fn(&Spare) -> Option<R>,
+    ) -> Option<Spare> {
+        let long = self.ready.iter().enumerate().filter(|(_, spare)| spare.bytes >= needed);
+        let (_, at) = long.filter_map(|(at, spare)| Some((rank(spare)?, at))).min()?;
+        Some(self.ready.swap_remove(at))
     }
 }
 
@@ -203,7 +216,7 @@ impl Shared {
     /// whether there was one.
     pub(super) fn make_overwrite_space(&self) -> bool {
         self.copies_on_write.store(true, Ordering::Relaxed);
-        let spare = self.take_best(0, |spare| (spare.is_filled, spare.bytes));
+        let spare = self.spares.lock().take_best(0, |spare| Some((spare.is_filled, spare.bytes)));
         let is_removed = spare.is_some_and(|spare| self.disk.remove(&spare.path).is_ok());
         self.note_refusal();
         is_removed
@@ -220,7 +233,7 @@ impl Shared {
         let allocate = |bytes| {
             self.allocate(bytes, |file| file.allocate(bytes).and_then(|()| file.sync_all()))
         };
-        let named = self.take_named(current, needed).map(|(_, named)| named);
+        let named = self.take_named(current, needed);
         let mut file = named.or_else(|| self.take_preferred(wanted, needed));
         if file.is_none() {
             file = self.fitting(wanted, needed).map_or(Ok(None), allocate)?;
@@ -251,34 +264,21 @@ impl Shared {
         }
     }
 
-    /// Takes the spare that is named to follow the segment `current`, if it is long enough. Returns its number too.
-    pub(super) fn take_named(&self, current: u64, needed: u64) -> Option<(u64, Spare)> {
-        let mut spares = self.spares.lock();
-        let mut long = spares.ready.iter().enumerate().filter(|(_, spare)| spare.bytes >= needed);
-        let (at, number) = long.find_map(|(at, spare)| Some((at, spare.number_after(current)?)))?;
-        Some((number, spares.ready.swap_remove(at)))
+    /// Takes the spare that is named to follow the segment `current`, if it is long enough.
+    pub(super) fn take_named(&self, current: u64, needed: u64) -> Option<Spare> {
+        self.spares.lock().take_best(needed, |spare| spare.number_after(current).map(drop))
     }
 
     /// Takes a spare that is better than a new file.
     fn take_preferred(&self, wanted: u64, needed: u64) -> Option<Spare> {
         let mut spares = self.spares.lock();
         let is_frugal = spares.needs.is_frugal;
-        let long = spares.ready.iter().enumerate().filter(|(_, spare)| spare.bytes >= needed);
-        let preferred = long.filter(|(_, spare)| spare.is_filled || is_frugal);
-        let (at, _) = preferred.min_by_key(|(_, spare)| spare.bytes.abs_diff(wanted))?;
-        Some(spares.ready.swap_remove(at))
+        let distance = |spare: &Spare| spare.bytes.abs_diff(wanted);
+        spares.take_best(needed, |spare| (spare.is_filled || is_frugal).then(|| distance(spare)))
     }
 
     fn take_shortest(&self, needed: u64) -> Option<Spare> {
-        self.take_best(needed, |spare| spare.bytes)
-    }
-
-    /// Takes the spare with the lowest `rank` that has `needed` bytes.
-    fn take_best<R: Ord>(&self, needed: u64, rank: impl Fn(&Spare) -> R) -> Option<Spare> {
-        let mut spares = self.spares.lock();
-        let long = spares.ready.iter().enumerate().filter(|(_, spare)| spare.bytes >= needed);
-        let (at, _) = long.min_by_key(|(_, spare)| rank(spare))?;
-        Some(spares.ready.swap_remove(at))
+        self.spares.lock().take_best(needed, |spare| Some(spare.bytes))
     }
 
     /// Makes a file that is not filled with zeros, and has `lengthen` give it `bytes`. It is ready at once, but slower
@@ -339,14 +339,12 @@ impl Shared {
         if spares.is_preparing || spares.ready.iter().any(is_named) {
             return false;
         }
-        let filled = spares.ready.iter().enumerate().filter(|(_, spare)| spare.is_filled);
-        let Some((at, _)) = filled.min_by_key(|(_, spare)| spare.bytes.abs_diff(wanted)) else {
-            return false;
-        };
-        let spare = Some(spares.ready.swap_remove(at));
+        let distance = |spare: &Spare| spare.is_filled.then(|| spare.bytes.abs_diff(wanted));
+        let Some(spare) = spares.take_best(0, distance) else { return false };
         spares.is_preparing = true;
         drop(spares);
-        let job = Box::new(Name { shared: Arc::clone(self), spare, number });
+        let shared = Arc::clone(self);
+        let job = once(move || shared.name_and_return(spare, number));
         if let Err(mut job) = self.background.try_submit(Lane::Log, job) {
             job.step();
         }
@@ -363,15 +361,26 @@ impl Shared {
         Ok(())
     }
 
+    /// Names a spare, and puts it back.
+    fn name_and_return(&self, mut spare: Spare, number: u64) {
+        match self.name_spare(&mut spare, number) {
+            // Without its name, it only makes the rollover slower.
+            Ok(()) | Err(StorageError { fault: Fault::NoRoom { .. }, .. }) => {
+                let mut spares = self.spares.lock();
+                spares.ready.push(spare);
+                spares.is_preparing = false;
+            }
+            Err(error) => self.fail(error),
+        }
+    }
+
     fn spare_filled(&self, bytes: u64, draft: io::Result<DraftFile>) {
         let path = self.spare_path(true);
         match draft.and_then(|mut draft| draft.rename(&path)) {
             Ok(file) => self.add_spare(Spare::new(path, bytes, true, file)),
             Err(error) if is_full(&error) => self.note_refusal(),
             Err(source) => {
-                self.queue.fail();
-                let fault = Fault::Io { action: "zero-fill", source };
-                (self.fatal)(Part::Log.fault(path, fault));
+                self.fail(Part::Log.fault(path, Fault::Io { action: "zero-fill", source }));
             }
         }
         self.spares.lock().is_preparing = false;
@@ -429,50 +438,15 @@ impl Shared {
 
     /// Removes a file on the background thread, because that takes time.
     pub(super) fn remove_later(&self, path: PathBuf) -> Result<(), StorageError> {
-        let job = Remove { disk: self.disk.clone(), path: path.clone() };
-        match self.background.try_submit(Lane::Log, Box::new(job)) {
+        let (disk, old) = (self.disk.clone(), path.clone());
+        let job = once(move || {
+            if let Err(error) = remove_if_there(&*disk, &old) {
+                tracing::warn!(path = %old.display(), %error, "cannot remove an old segment");
+            }
+        });
+        match self.background.try_submit(Lane::Log, job) {
             Ok(()) => Ok(()),
             Err(_) => remove_if_there(&*self.disk, &path).context(Part::Log, "remove", &path),
         }
-    }
-}
-
-/// Names a spare, and puts it back.
-struct Name {
-    shared: Arc<Shared>,
-    spare: Option<Spare>,
-    number: u64,
-}
-
-impl Job for Name {
-    fn step(&mut self) -> Step {
-        let (shared, mut spare) = (&self.shared, self.spare.take().expect("it has one step"));
-        match shared.name_spare(&mut spare, self.number) {
-            // Without its name, it only makes the rollover slower.
-            Ok(()) | Err(StorageError { fault: Fault::NoRoom { .. }, .. }) => {
-                let mut spares = shared.spares.lock();
-                spares.ready.push(spare);
-                spares.is_preparing = false;
-            }
-            Err(error) => {
-                shared.queue.fail();
-                (shared.fatal)(error);
-            }
-        }
-        Step::Finished { bytes: 0 }
-    }
-}
-
-struct Remove {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
-}
-
-impl Job for Remove {
-    fn step(&mut self) -> Step {
-        if let Err(error) = remove_if_there(&*self.disk, &self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "cannot remove an old segment");
-        }
-        Step::Finished { bytes: 0 }
     }
 }

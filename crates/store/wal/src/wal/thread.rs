@@ -59,8 +59,7 @@ struct PanicGuard<'a> {
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if self.is_armed {
-            self.shared.queue.fail();
-            (self.shared.fatal)(Part::Log.fault(&self.shared.dir, Fault::NoWriter));
+            self.shared.fail(Part::Log.fault(&self.shared.dir, Fault::NoWriter));
         }
     }
 }
@@ -119,11 +118,7 @@ impl Log {
             let wake = self.shared.queue.take(&mut ops, &mut note, self.wait_max()).await;
             self.acknowledge_overlapping()?;
             match wake {
-                Wake::Ops => {
-                    if !self.add_to_group(&mut ops, note.take()).await? {
-                        return Ok(());
-                    }
-                }
+                Wake::Ops => self.add_to_group(&mut ops, note.take()).await?,
                 Wake::Nothing => {}
                 Wake::Stop => return self.finish().await,
             }
@@ -160,26 +155,21 @@ impl Log {
         wait
     }
 
-    /// Returns false if the log was closed while it waited for free space.
     async fn add_to_group(
         &mut self,
         ops: &mut Vec<Op>,
         note: Option<Bytes>,
-    ) -> Result<bool, StorageError> {
+    ) -> Result<(), StorageError> {
         self.is_marked = false;
-        if let Some(note) = note
-            && !self.until_room(|writer| writer.push_note(&note)).await?
-        {
-            return Ok(false);
+        if let Some(note) = note {
+            self.until_room(|writer| writer.push_note(&note)).await?;
         }
         for op in ops.drain(..) {
             self.ticket += 1;
-            if !self.write_op(op).await? {
-                return Ok(false);
-            }
+            self.write_op(op).await?;
         }
         self.group.is_open = true;
-        Ok(true)
+        Ok(())
     }
 
     /// Begins an overlapping write of the group, or leaves it open until its turn. Returns false if
@@ -218,21 +208,17 @@ impl Log {
         Ok(())
     }
 
-    async fn write_op(&mut self, op: Op) -> Result<bool, StorageError> {
+    async fn write_op(&mut self, op: Op) -> Result<(), StorageError> {
         match op {
             Op::Append { entries, done } => {
                 for (id, payload) in &entries {
-                    if !self.until_room(|writer| writer.push_entry(*id, &**payload)).await? {
-                        return Ok(false);
-                    }
+                    self.until_room(|writer| writer.push_entry(*id, &**payload)).await?;
                     self.group.is_lasting |= payload.is_lasting();
                 }
                 self.dones.push(done);
             }
             Op::Vote { vote, done } => {
-                if !self.until_room(|writer| writer.push_vote(&vote)).await? {
-                    return Ok(false);
-                }
+                self.until_room(|writer| writer.push_vote(&vote)).await?;
                 self.group.has_vote = true;
                 self.dones.push(done);
             }
@@ -241,27 +227,23 @@ impl Log {
                 self.dones.push(done);
             }
             Op::Truncate { last } => {
-                if !self.until_room(|writer| writer.push_truncate(last)).await? {
-                    return Ok(false);
-                }
+                self.until_room(|writer| writer.push_truncate(last)).await?;
                 self.group.is_lasting = true;
             }
             Op::Purge { upto } => {
-                if !self.until_room(|writer| writer.push_purge(upto)).await? {
-                    return Ok(false);
-                }
+                self.until_room(|writer| writer.push_purge(upto)).await?;
                 (self.group.has_purge, self.group.is_lasting) = (true, true);
             }
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Pushes a record, and waits for free space if the disk is full. Returns false if the log was
-    /// closed meanwhile.
+    /// Pushes a record, and waits for free space if the disk is full. Returns `Fault::NoRoom` if the
+    /// log was closed meanwhile.
     async fn until_room(
         &mut self,
         mut push: impl FnMut(&mut Writer) -> Result<Room, StorageError>,
-    ) -> Result<bool, StorageError> {
+    ) -> Result<(), StorageError> {
         loop {
             match push(&mut self.writer)? {
                 Room::Taken => break,
@@ -274,7 +256,7 @@ impl Log {
             // The operations before this one need not wait.
             self.finish_group(self.ticket.saturating_sub(1)).await?;
             if self.shared.queue.is_stopped() {
-                return Ok(false);
+                return Err(Part::Log.fault(&self.shared.dir, Fault::NoRoom { action: "write" }));
             }
             reached("log waited for disk space");
             self.shared.stalled.store(true, Ordering::Relaxed);
@@ -284,7 +266,7 @@ impl Log {
             self.writer.recycle()?;
         }
         self.shared.stalled.store(false, Ordering::Relaxed);
-        Ok(true)
+        Ok(())
     }
 
     /// Makes the group durable and calls its callbacks.

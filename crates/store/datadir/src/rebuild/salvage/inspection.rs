@@ -227,7 +227,7 @@ impl Salvage {
         let (disk, dir) = (self.disk(None), self.dir.join("wal"));
         let options = WalOptions::new(self.owner, Arc::new(|| Duration::ZERO));
         let checked = remains::check(disk, &dir, options, self.background.handle());
-        match (checked.map_err(OpenError::from), self.base) {
+        match (checked.map(|log| log.purged).map_err(OpenError::from), self.base) {
             (Ok(Some(purged)), Base::Checkpoint(checkpoint)) if purged.index > checkpoint => {
                 self.damage.push(OpenError::Gap { purged: purged.index, checkpoint });
             }
@@ -264,12 +264,7 @@ impl Salvage {
 
     /// Notes damage, once. Other errors are returned.
     fn note(&mut self, error: OpenError) -> Result<(), OpenError> {
-        let is_damage = match &error {
-            OpenError::Storage(error) => error.is_damage(),
-            OpenError::Decode(_) | OpenError::RunState | OpenError::Restore { .. } => true,
-            _ => false,
-        };
-        if !is_damage {
+        if !error.is_invalid_data() {
             return Err(error);
         }
         let text = error.to_string();

@@ -15,12 +15,12 @@ impl Writer {
     /// Ends the buffer at the end of a block, so that the next group can be detached. In the last
     /// block of a segment, it leaves room only for a mark, so that the next group begins a new one.
     pub(in crate::wal) fn pad(&mut self) {
-        let end = self.at.offset + self.buffer.len() as u64;
-        let limit = self.at.segment.bytes.saturating_sub(SEAL_BYTES + HEADER_BYTES as u64);
+        let end = self.offset + self.buffer.len() as u64;
+        let limit = self.segment.bytes.saturating_sub(SEAL_BYTES + HEADER_BYTES as u64);
         let padded_end = self.padded_end().min(limit - limit % ALIGNMENT as u64);
         if let Some(length) = padded_end.checked_sub(end + HEADER_BYTES as u64)
             && !self.buffer.is_empty()
-            && self.at.segment.is_filled()
+            && self.segment.is_filled()
         {
             let fill = &|out: &mut Vec<u8>| out.resize(out.len() + length as usize, 0);
             self.append(&Content { kind: Kind::Padding, id: EntryId::default(), fill });
@@ -29,7 +29,7 @@ impl Writer {
 
     /// The first end of a block that the buffer reaches by itself, or with a padding record.
     fn padded_end(&self) -> u64 {
-        let (end, block) = (self.at.offset + self.buffer.len() as u64, BLOCK_BYTES as u64);
+        let (end, block) = (self.offset + self.buffer.len() as u64, BLOCK_BYTES as u64);
         if end.is_multiple_of(block) {
             end
         } else {
@@ -42,32 +42,32 @@ impl Writer {
     /// The segment must be filled: otherwise the write would change the file system's journal.
     pub(in crate::wal) fn can_detach(&self) -> bool {
         (1..=DIRECT_BYTES_MAX).contains(&self.buffer.len())
-            && self.at.offset.is_multiple_of(BLOCK_BYTES as u64)
-            && self.padded_end() + SEAL_BYTES + HEADER_BYTES as u64 <= self.at.segment.bytes
-            && self.at.segment.is_filled()
+            && self.offset.is_multiple_of(BLOCK_BYTES as u64)
+            && self.padded_end() + SEAL_BYTES + HEADER_BYTES as u64 <= self.segment.bytes
+            && self.segment.is_filled()
             && self.is_synced()
     }
 
     /// Pads and takes the buffer, which the caller writes and syncs. `ticket` is that of the last
     /// operation.
     pub(in crate::wal) fn detach(&mut self, ticket: u64) -> (Write, Receipt) {
-        assert!(self.can_detach(), "{} bytes at {}", self.buffer.len(), self.at.offset);
+        assert!(self.can_detach(), "{} bytes at {}", self.buffer.len(), self.offset);
         self.pad();
         self.take_blocks(ticket)
     }
 
     /// Takes the buffer, which consists of whole blocks.
     pub(super) fn take_blocks(&mut self, ticket: u64) -> (Write, Receipt) {
-        let (segment, blocks) = (&self.at.segment, Blocks::new(self.at.offset, &self.buffer));
+        let (segment, blocks) = (&self.segment, Blocks::new(self.offset, &self.buffer));
         let write = Write::new(Arc::clone(&segment.file), segment.path.clone(), blocks);
         let receipt = GroupReceipt {
             segment: segment.number,
-            sequence: self.at.sequence - 1,
+            sequence: self.tail.sequence - 1,
             has_purge: std::mem::take(&mut self.has_purge),
-            events: std::mem::take(&mut self.events),
+            events: std::mem::take(&mut self.tail.events),
             written: self.written(ticket),
         };
-        self.at.offset += self.buffer.len() as u64;
+        self.offset += self.buffer.len() as u64;
         self.buffer.clear();
         self.detached += 1;
         (write, Receipt::Group(receipt))

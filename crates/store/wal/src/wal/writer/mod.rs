@@ -14,10 +14,12 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::hard::{Hard, Manifest};
-use super::index::{Event, Point, PointRule, Written};
+use super::index::{Event, PointRule, Written};
 use super::record::{self, Frame, HEADER_BYTES, Header, Kind};
+use super::replay::Replay;
 use super::segment::{OpenSegment, Segment};
 use super::shared::Shared;
+use super::tail::Tail;
 use super::types::{next_after, outcome};
 use super::{ENTRY_BYTES_MAX, EntryId, Payload};
 use crate::error::{Context, Fault, Part, StorageError};
@@ -35,31 +37,16 @@ pub(super) const REST_PART: u64 = 4;
 /// Every segment reserves space for the record that ends it.
 pub(super) const SEAL_BYTES: u64 = HEADER_BYTES as u64;
 
-/// The end of the log, where the writer continues.
-pub(super) struct Position {
-    pub(super) segment: OpenSegment,
-    /// The offset of the next record in the segment. The buffer goes there.
-    pub(super) offset: u64,
-    /// Whether the last record of the segment is a seal.
-    pub(super) is_sealed: bool,
-    /// The sequence of the next record.
-    pub(super) sequence: u64,
-    /// The CRC of the last record.
-    pub(super) chain: u32,
-    /// The last entry. The purged one if there is none after it.
-    pub(super) last: Option<EntryId>,
-    pub(super) purged: Option<EntryId>,
-    pub(super) vote: Option<Bytes>,
-    pub(super) note: Option<Bytes>,
-    /// Bytes of log, counted since it was opened.
-    pub(super) position: u64,
-    /// The number of the next segment.
-    pub(super) next_number: u64,
-}
-
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    at: Position,
+    segment: OpenSegment,
+    /// The offset of the next record in the segment. The buffer goes there.
+    offset: u64,
+    /// Whether the last record of the segment is a seal.
+    is_sealed: bool,
+    /// The number of the next segment.
+    next_number: u64,
+    tail: Tail,
     frame: Frame,
     hard: Hard,
     /// What the next update of `hard` says, apart from the durable sequence. It is already true on the disk.
@@ -74,9 +61,7 @@ pub(super) struct Writer {
     written_upto: u64,
     /// Segments whose entries are all purged, but which `hard` still names.
     purged_segments: Vec<Arc<Segment>>,
-    events: Vec<Event>,
     records: u64,
-    points: PointRule,
     /// The number of writes that are [detached](Self::detach) and not yet confirmed. Until it is 0,
     /// nothing else may be written: the page cache must not be mixed with direct writes in flight.
     detached: usize,
@@ -119,15 +104,25 @@ pub(super) enum Room {
 }
 
 impl Writer {
-    /// A writer that continues at `at`. All records before must be synced, and the durable sequence in `hard`
-    /// must include them.
-    pub(super) fn new(shared: Arc<Shared>, at: Position, hard: Hard) -> Self {
-        let frame = Frame::new(shared.options.owner, at.segment.number);
-        let synced_upto = at.sequence - 1;
+    /// A writer that continues `replay` in `segment`. All records before must be synced, and the
+    /// durable sequence in `hard` must include them.
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        segment: OpenSegment,
+        replay: Replay,
+        next_number: u64,
+        hard: Hard,
+    ) -> Self {
+        let frame = Frame::new(shared.options.owner, segment.number);
+        let synced_upto = replay.tail.sequence - 1;
         shared.own_hard.opened(&*shared.disk, &hard);
         Self {
             shared,
-            at,
+            segment,
+            offset: replay.end.offset,
+            is_sealed: replay.end.is_sealed,
+            next_number,
+            tail: Tail { points: PointRule::default(), ..replay.tail },
             frame,
             manifest: hard.state(),
             hard,
@@ -136,9 +131,7 @@ impl Writer {
             synced_upto,
             written_upto: synced_upto,
             purged_segments: Vec::new(),
-            events: Vec::new(),
             records: 0,
-            points: PointRule::default(),
             detached: 0,
         }
     }
@@ -148,7 +141,7 @@ impl Writer {
         id: EntryId,
         payload: &dyn Payload,
     ) -> Result<Room, StorageError> {
-        let expected = next_after(self.at.last);
+        let expected = next_after(self.tail.last);
         assert!(id.index == expected, "entry {} after {expected}", id.index);
         // Without space for another segment, it stays in this one.
         if self.must_leave_segment() && self.leave_segment()? == Room::Busy {
@@ -157,7 +150,7 @@ impl Writer {
         let room =
             self.push(&Content { kind: Kind::Entry, id, fill: &|out| payload.encode(out) })?;
         if room == Room::Taken {
-            self.at.last = Some(id);
+            self.tail.last = Some(id);
         }
         Ok(room)
     }
@@ -165,7 +158,7 @@ impl Writer {
     pub(super) fn push_vote(&mut self, vote: &Bytes) -> Result<Room, StorageError> {
         let room = self.push_small(Kind::Vote, vote)?;
         if room == Room::Taken {
-            self.at.vote = Some(vote.clone());
+            self.tail.vote = Some(vote.clone());
         }
         Ok(room)
     }
@@ -173,7 +166,7 @@ impl Writer {
     pub(super) fn push_note(&mut self, note: &Bytes) -> Result<Room, StorageError> {
         let room = self.push_small(Kind::Note, note)?;
         if room == Room::Taken {
-            self.at.note = Some(note.clone());
+            self.tail.note = Some(note.clone());
         }
         Ok(room)
     }
@@ -183,31 +176,24 @@ impl Writer {
         let id = last.unwrap_or_default();
         let room = self.push(&Content { kind, id, fill: &|_| {} })?;
         if room == Room::Taken {
-            let keeps_purged = next_after(last) <= next_after(self.at.purged);
-            self.at.last = if keeps_purged { self.at.purged } else { last };
-            self.events.push(Event::Cut { next: next_after(self.at.last) });
-            self.points.demand();
+            self.tail.truncate(last);
         }
         Ok(room)
     }
 
     pub(super) fn push_purge(&mut self, upto: EntryId) -> Result<Room, StorageError> {
         let room = self.push(&Content { kind: Kind::Purge, id: upto, fill: &|_| {} })?;
-        self.has_purge |= room == Room::Taken;
-        if room == Room::Taken && next_after(self.at.purged) <= upto.index {
-            self.at.purged = Some(upto);
-            if next_after(self.at.last) <= upto.index {
-                self.at.last = Some(upto);
-                self.points.demand();
-            }
+        if room == Room::Taken {
+            self.has_purge = true;
+            self.tail.purge(upto);
         }
         Ok(room)
     }
 
     /// Pushes a mark, unless it would need a new segment: it is useful, but not necessary.
     pub(super) fn push_mark(&mut self) {
-        let fits = self.at.offset + SEAL_BYTES + HEADER_BYTES as u64 <= self.at.segment.bytes;
-        if fits && !self.at.is_sealed {
+        let fits = self.offset + SEAL_BYTES + HEADER_BYTES as u64 <= self.segment.bytes;
+        if fits && !self.is_sealed {
             self.append(&Content { kind: Kind::Mark, id: EntryId::default(), fill: &|_| {} });
         }
     }
@@ -218,18 +204,18 @@ impl Writer {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        let end = self.at.offset + self.buffer.len() as u64;
+        let end = self.offset + self.buffer.len() as u64;
         // Pads the last page with zeros. Otherwise the system has to read the page first if it is
         // not in the cache, which took almost half of the time of a small append to a new page.
-        let padded_end = end.next_multiple_of(PAGE_BYTES).min(self.at.segment.bytes);
-        self.buffer.resize((padded_end - self.at.offset) as usize, 0);
+        let padded_end = end.next_multiple_of(PAGE_BYTES).min(self.segment.bytes);
+        self.buffer.resize((padded_end - self.offset) as usize, 0);
         self.retry_while_full(|writer| {
-            let segment = &writer.at.segment;
-            let written = segment.file.write_all_at(&writer.buffer, writer.at.offset);
+            let segment = &writer.segment;
+            let written = segment.file.write_all_at(&writer.buffer, writer.offset);
             outcome(written).context_of_change(Part::Log, "write", &segment.path)
         })?;
-        self.at.offset = end;
-        self.written_upto = self.at.sequence - 1;
+        self.offset = end;
+        self.written_upto = self.tail.sequence - 1;
         self.has_purge = false;
         self.buffer.clear();
         self.buffer.shrink_to(2 * WRITE_BYTES_MAX);
@@ -241,7 +227,7 @@ impl Writer {
         if self.is_synced() {
             return Ok(());
         }
-        let segment = &self.at.segment;
+        let segment = &self.segment;
         outcome(segment.sync()).context(Part::Log, "sync", &segment.path)?;
         self.synced_upto = self.written_upto;
         Ok(())
@@ -254,15 +240,15 @@ impl Writer {
     /// Makes the written records visible to readers. `ticket` is that of the last operation.
     pub(super) fn update_index(&mut self, ticket: u64) {
         let written = self.written(ticket);
-        self.shared.index.lock().update(self.events.drain(..), written);
+        self.shared.index.lock().update(self.tail.events.drain(..), written);
     }
 
     fn written(&self, ticket: u64) -> Written {
         Written {
             ticket,
-            next_index: next_after(self.at.last),
-            next_sequence: self.at.sequence,
-            position: self.at.position,
+            next_index: next_after(self.tail.last),
+            next_sequence: self.tail.sequence,
+            position: self.tail.position,
             records: self.records,
         }
     }
@@ -308,13 +294,9 @@ impl Writer {
         if self.detached > 0 && start >= WRITE_BYTES_MAX {
             return Ok(Room::Busy);
         }
-        self.buffer.resize(start + HEADER_BYTES, 0);
-        (content.fill)(&mut self.buffer);
-        let length = self.buffer.len() - start - HEADER_BYTES;
-        assert!(length <= ENTRY_BYTES_MAX, "an entry of {length} bytes");
-        self.buffer.resize(start + record::record_bytes(length), 0);
-        let end = self.at.offset + self.buffer.len() as u64;
-        if self.at.is_sealed || end + SEAL_BYTES > self.usable_bytes() {
+        let length = self.fill(content);
+        let end = self.offset + self.buffer.len() as u64;
+        if self.is_sealed || end + SEAL_BYTES > self.usable_bytes() {
             let record = self.buffer.split_off(start);
             if self.detached > 0 {
                 return Ok(Room::Busy);
@@ -338,47 +320,44 @@ impl Writer {
     fn usable_bytes(&self) -> u64 {
         let Shared { full, may_use_rest, .. } = &*self.shared;
         let is_held = full.load(Ordering::Relaxed) && !may_use_rest.load(Ordering::Relaxed);
-        self.at.segment.bytes - if is_held { self.at.segment.bytes / REST_PART } else { 0 }
+        self.segment.bytes - if is_held { self.segment.bytes / REST_PART } else { 0 }
     }
 
     /// Writes the header of the record at `start` in the buffer, and updates the position.
     fn finish(&mut self, start: usize, length: usize, content: &Content<'_>) {
-        let offset = self.at.offset + start as u64;
+        let offset = self.offset + start as u64;
         let header = Header {
             kind: content.kind,
             length: u32::try_from(length).expect("entries are bounded"),
-            segment: self.at.segment.number,
-            sequence: self.at.sequence,
+            segment: self.segment.number,
+            sequence: self.tail.sequence,
             synced_upto: self.synced_upto,
-            chain: self.at.chain,
+            chain: self.tail.chain,
             has_sum: record::record_bytes(length) > crate::flipped_bit::SHORT_BYTES_MAX
                 && self.shared.may_sum.load(Ordering::Relaxed),
             id: content.id,
         };
         let record = &mut self.buffer[start..];
-        let bytes = record.len() as u64;
-        self.at.chain = self.frame.finish(record, &header, offset);
-        self.at.sequence += 1;
+        let crc = self.frame.finish(record, &header, offset);
+        self.tail.count(&header, crc, offset, record.len() as u64);
         self.records += 1;
-        if content.kind == Kind::Entry && self.points.is_due_at_entry() {
-            self.events.push(Event::Point(Point {
-                index: content.id.index,
-                segment: self.at.segment.number,
-                offset,
-                position: self.at.position,
-            }));
-        }
-        self.at.position += bytes;
-        self.points.add_bytes(bytes);
     }
 
     /// Encodes a record that is known to fit into the segment.
     fn append(&mut self, content: &Content<'_>) {
         let start = self.buffer.len();
+        let length = self.fill(content);
+        self.finish(start, length, content);
+    }
+
+    /// Adds a record without its header to the buffer. Returns the length of its payload.
+    fn fill(&mut self, content: &Content<'_>) -> usize {
+        let start = self.buffer.len();
         self.buffer.resize(start + HEADER_BYTES, 0);
         (content.fill)(&mut self.buffer);
         let length = self.buffer.len() - start - HEADER_BYTES;
+        assert!(length <= ENTRY_BYTES_MAX, "an entry of {length} bytes");
         self.buffer.resize(start + record::record_bytes(length), 0);
-        self.finish(start, length, content);
+        length
     }
 }

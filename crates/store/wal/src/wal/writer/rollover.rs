@@ -37,19 +37,19 @@ impl Writer {
     /// Requests a spare for the next segment when half of this one is used. While writes overlap, it also gets its name.
     pub(in crate::wal) fn prepare_next(&mut self, is_overlapping: bool) {
         let is_full = self.shared.full.load(Ordering::Relaxed);
-        if !is_full && self.at.offset * 2 < self.at.segment.bytes {
+        if !is_full && self.offset * 2 < self.segment.bytes {
             return;
         }
-        let (wanted, current) = (self.next_bytes(), self.at.segment.number);
+        let (wanted, current) = (self.next_bytes(), self.segment.number);
         self.shared.request_spare(wanted);
-        if is_overlapping && self.shared.request_name(wanted, current, self.at.next_number) {
-            self.at.next_number += 1;
+        if is_overlapping && self.shared.request_name(wanted, current, self.next_number) {
+            self.next_number += 1;
         }
     }
 
     /// Whether the segment that is written to has no durable head yet.
     pub(super) fn is_rolling_over(&self) -> bool {
-        self.manifest.active != self.at.segment.number
+        self.manifest.active != self.segment.number
     }
 
     /// Like [`detach`](Self::detach), but seals the segment and goes on in the next one. The second write has the new
@@ -60,8 +60,8 @@ impl Writer {
         &mut self,
         ticket: u64,
     ) -> Option<[(Write, Receipt); 2]> {
-        assert!(self.can_detach(), "{} bytes at {}", self.buffer.len(), self.at.offset);
-        let (end, bytes) = (self.at.offset + self.buffer.len() as u64, self.at.segment.bytes);
+        assert!(self.can_detach(), "{} bytes at {}", self.buffer.len(), self.offset);
+        let (end, bytes) = (self.offset + self.buffer.len() as u64, self.segment.bytes);
         let sealed_end = (end + SEAL_BYTES).next_multiple_of(BLOCK_BYTES as u64);
         let left = bytes.checked_sub(sealed_end)?;
         let is_due = left < (bytes / LEFT_PART).clamp(LEFT_BYTES_MIN, LEFT_BYTES_MAX);
@@ -69,16 +69,17 @@ impl Writer {
             return None;
         }
         let needed = self.repeated_bytes() + LEFT_BYTES_MIN;
-        let (number, spare) = self.shared.take_named(self.at.segment.number, needed)?;
+        let spare = self.shared.take_named(self.segment.number, needed)?;
+        let number = spare.number.expect("it was taken for its name");
         self.seal();
-        self.buffer.resize((sealed_end - self.at.offset) as usize, 0);
+        self.buffer.resize((sealed_end - self.offset) as usize, 0);
         let last = self.take_blocks(ticket);
         self.switch_to(number, spare);
         Some([last, self.detach(ticket)])
     }
 
     pub(super) fn must_leave_segment(&self) -> bool {
-        let (shared, segment) = (&self.shared, &self.at.segment);
+        let (shared, segment) = (&self.shared, &self.segment);
         shared.is_retired(segment) && !shared.full.load(Ordering::Relaxed)
             || shared.can_shorten(segment.bytes)
     }
@@ -106,16 +107,16 @@ impl Writer {
         let needed_unit = needed.next_multiple_of(SEGMENT_BYTES_UNIT);
         let wanted = if wanted < needed { needed_unit } else { wanted };
         self.shared.forget_lost_spares();
-        let Some(spare) = self.shared.take_file(wanted, needed, self.at.segment.number)? else {
+        let Some(spare) = self.shared.take_file(wanted, needed, self.segment.number)? else {
             return Ok(Room::Missing);
         };
-        if !self.at.is_sealed {
+        if !self.is_sealed {
             self.seal();
         }
         self.write()?;
         self.sync()?;
-        let ended = &self.at.segment;
-        match ended.fill_rest(self.at.offset) {
+        let ended = &self.segment;
+        match ended.fill_rest(self.offset) {
             // The segment just stays unfilled.
             Err(error) if is_full(&error) => {}
             filled => filled.context(Part::Log, "zero-fill", &ended.path)?,
@@ -128,7 +129,7 @@ impl Writer {
     pub(super) fn next_bytes(&self) -> u64 {
         let options = &self.shared.options;
         let doubled =
-            if self.shared.is_frugal() { 0 } else { self.at.segment.bytes.saturating_mul(2) };
+            if self.shared.is_frugal() { 0 } else { self.segment.bytes.saturating_mul(2) };
         doubled.max(options.segment_bytes_first).min(options.segment_bytes_max)
     }
 
@@ -137,14 +138,14 @@ impl Writer {
     }
 
     fn begin_segment(&mut self, mut spare: Spare) -> Result<(), StorageError> {
-        let number = match spare.number_after(self.at.segment.number) {
+        let number = match spare.number_after(self.segment.number) {
             Some(number) => number,
             None => self.name(&mut spare)?,
         };
         self.switch_to(number, spare);
         self.write()?;
         // Not `sync`, which does nothing if no record was repeated: the head must be durable.
-        self.at.segment.sync().context(Part::Log, "sync", &self.at.segment.path)?;
+        self.segment.sync().context(Part::Log, "sync", &self.segment.path)?;
         self.synced_upto = self.written_upto;
         self.manifest.active = number;
         self.write_manifest()
@@ -153,8 +154,8 @@ impl Writer {
     /// Gives the file the name of the next segment, and returns its number. That comes before any write, so that no
     /// file with another name can have this number in its head or its records.
     fn name(&mut self, spare: &mut Spare) -> Result<u64, StorageError> {
-        let number = self.at.next_number;
-        self.at.next_number += 1;
+        let number = self.next_number;
+        self.next_number += 1;
         self.retry_while_full(|writer| writer.shared.name_spare(spare, number))?;
         Ok(number)
     }
@@ -167,40 +168,39 @@ impl Writer {
             owner: self.shared.options.owner,
             number,
             bytes,
-            previous: self.at.segment.number,
+            previous: self.segment.number,
             replaces: 0,
-            first_sequence: self.at.sequence,
-            chain: self.at.chain,
-            last: self.at.last,
+            first_sequence: self.tail.sequence,
+            chain: self.tail.chain,
+            last: self.tail.last,
             is_filled,
         };
-        let (last_before, is_filled) = (self.at.last, is_filled.into());
-        self.at.segment = Segment { number, bytes, last_before, is_filled, path }.with_file(file);
-        (self.at.offset, self.at.is_sealed) = (0, false);
+        self.segment = Segment::new(&head, bytes, path).with_file(file);
+        (self.offset, self.is_sealed) = (0, false);
         self.buffer.extend_from_slice(&head.encode());
         self.frame = Frame::new(self.shared.options.owner, number);
-        self.events.push(Event::Segment(Arc::clone(&self.at.segment.listed)));
-        self.points.demand();
+        self.tail.events.push(Event::Segment(Arc::clone(&self.segment.listed)));
+        self.tail.points.demand();
         self.repeat();
     }
 
     /// Repeats the vote, the note and the purge point, because older segments may be removed.
     fn repeat(&mut self) {
-        let small = [(Kind::Vote, self.at.vote.clone()), (Kind::Note, self.at.note.clone())];
+        let small = [(Kind::Vote, self.tail.vote.clone()), (Kind::Note, self.tail.note.clone())];
         for (kind, payload) in small {
             if let Some(payload) = payload {
                 let fill = &|out: &mut Vec<u8>| out.extend_from_slice(&payload);
                 self.append(&Content { kind, id: EntryId::default(), fill });
             }
         }
-        if let Some(id) = self.at.purged {
+        if let Some(id) = self.tail.purged {
             self.append(&Content { kind: Kind::Purge, id, fill: &|_| {} });
         }
     }
 
     fn repeated_bytes(&self) -> u64 {
-        let small = [&self.at.vote, &self.at.note].into_iter().flatten();
+        let small = [&self.tail.vote, &self.tail.note].into_iter().flatten();
         let small: usize = small.map(|payload| record::record_bytes(payload.len())).sum();
-        (small + if self.at.purged.is_some() { record::record_bytes(0) } else { 0 }) as u64
+        (small + if self.tail.purged.is_some() { record::record_bytes(0) } else { 0 }) as u64
     }
 }
