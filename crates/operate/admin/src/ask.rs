@@ -77,6 +77,17 @@ pub enum AskError {
     },
 }
 
+impl AskError {
+    /// None of `addresses` can be reached. `errors` are those of the attempts.
+    pub fn nobody(addresses: &[String], mut errors: Vec<String>) -> Self {
+        errors.dedup();
+        Self::Nobody {
+            path: addresses.join(", ").into(),
+            source: io::Error::other(errors.join("; ")),
+        }
+    }
+}
+
 /// How long a member may take for its answer.
 pub(super) fn limit_of(request: &Request) -> Duration {
     if request.properties().is_quick { LOOK_LIMIT } else { REQUEST_LIMIT + GRACE }

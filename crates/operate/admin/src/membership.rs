@@ -56,11 +56,13 @@ pub fn is_conclusive(status: &ClusterStatus, member: Option<u64>) -> bool {
     is_leaders_view && !(is_silent && is_another_down)
 }
 
-fn is_down(member: &MemberStatus) -> bool {
+/// Whether the member is known not to answer.
+pub fn is_down(member: &MemberStatus) -> bool {
     matches!(member.contact, Contact::Silent | Contact::Dead)
 }
 
-fn is_up(member: &MemberStatus) -> bool {
+/// Whether the member is known to be running.
+pub fn is_up(member: &MemberStatus) -> bool {
     matches!(member.contact, Contact::Here | Contact::Heard)
 }
 

@@ -36,10 +36,7 @@ async fn survey_within(
     let probes = addresses.iter().map(|it| probe(it.clone(), Arc::clone(tls))).collect();
     let (found, errors) = gather(probes, after_majority).await;
     if found.is_empty() {
-        let mut errors = Vec::from_iter(errors.iter().map(ToString::to_string));
-        errors.dedup();
-        let source = io::Error::other(errors.join("; "));
-        return Err(AskError::Nobody { path: addresses.join(", ").into(), source });
+        return Err(AskError::nobody(addresses, errors.iter().map(ToString::to_string).collect()));
     }
     let highest = found.iter().map(|(_, generation)| *generation).max();
     Ok(found.into_iter().filter(|(_, it)| Some(*it) == highest).map(|(it, _)| it).collect())

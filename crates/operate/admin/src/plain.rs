@@ -179,6 +179,13 @@ impl Connection {
     }
 }
 
+/// The first line of a reply, for a message.
+pub fn reply_line(reply: &Reply) -> String {
+    let mut line = BytesMut::new();
+    reply.encode_line(&mut line);
+    String::from_utf8_lossy(line.trim_ascii_end()).into_owned()
+}
+
 /// The names in a reply to `list-tubes`.
 pub fn tube_names(yaml: &str) -> Vec<TubeName> {
     let names = yaml.lines().filter_map(|line| line.strip_prefix("- "));

@@ -141,11 +141,7 @@ impl Remote {
         let mut addresses = self.addresses.clone();
         addresses.sort();
         errors.sort();
-        errors.dedup();
-        let source = io::Error::other(errors.join("; "));
-        cut_off
-            .or(refused)
-            .ok_or_else(|| AskError::Nobody { path: addresses.join(", ").into(), source })
+        cut_off.or(refused).ok_or_else(|| AskError::nobody(&addresses, errors))
     }
 
     async fn attempt(&self, address: &str) -> (String, io::Result<(Stream, Reply)>) {

@@ -88,8 +88,7 @@ fn status_text(status: &ClusterStatus) -> String {
         "cluster {cluster}, member {this_member}: {phase}\n{leader} term {term}, jobs {jobs}{level}\n"
     );
     let rows = status.members.iter().map(|member| cells(member, *this_member));
-    let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(rows).collect();
-    text.push_str(&aligned(&rows));
+    text.push_str(&headed(HEADINGS, rows));
     text.push_str(&outlook_text(status));
     text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
     text
@@ -127,10 +126,7 @@ fn limits_text(limits: &LimitsStatus) -> String {
         [name.to_owned(), limit.to_string(), used.to_string()]
     };
     let limits = [("tubes", tubes), ("watches", watches), ("held", held), ("sessions", sessions)];
-    let rows: Vec<_> = std::iter::once(["NAME", "LIMIT", "USED"].map(str::to_owned))
-        .chain(limits.into_iter().map(row))
-        .collect();
-    aligned(&rows) + &misfit_text(memory)
+    headed(["NAME", "LIMIT", "USED"], limits.map(row)) + &misfit_text(memory)
 }
 
 /// A warning when the limits allow more than the member has memory for.
@@ -152,14 +148,12 @@ fn memory_text(memory: &MemoryStatus) -> String {
     let MemoryStatus { budget, resident, shares } = memory;
     let row = |name: &str, limit, used| [name.to_owned(), mebibytes(limit), mebibytes(used)];
     let sum = |of: fn(&ShareStatus) -> u64| shares.iter().map(of).sum();
-    let rows: Vec<_> = std::iter::once(["SHARE", "LIMIT (MiB)", "USED (MiB)"].map(str::to_owned))
-        .chain(shares.iter().map(|share| row(&share.name, share.limit, share.used)))
-        .chain([
-            row("total tracked", sum(|share| share.limit), sum(|share| share.used)),
-            row("the process", *budget, *resident),
-        ])
-        .collect();
-    aligned(&rows)
+    let sums = [
+        row("total tracked", sum(|share| share.limit), sum(|share| share.used)),
+        row("the process", *budget, *resident),
+    ];
+    let shares = shares.iter().map(|share| row(&share.name, share.limit, share.used));
+    headed(["SHARE", "LIMIT (MiB)", "USED (MiB)"], shares.chain(sums))
 }
 
 /// A table of starts, and one of checkpoints. Only the last start can be still running.
@@ -174,20 +168,15 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
         let torn = start.torn_bytes.to_string();
         [start.incarnation.to_string(), utc(start.at_ms), or_unknown(start.checkpoint), torn, ended]
     };
-    let starts = std::iter::once(
-        ["START", "AT (UTC)", "FROM CHECKPOINT", "TORN BYTES", "END"].map(str::to_owned),
-    )
-    .chain(starts.iter().map(start));
+    let headings = ["START", "AT (UTC)", "FROM CHECKPOINT", "TORN BYTES", "END"];
+    let starts = headed(headings, starts.iter().map(start));
     let checkpoint = |made: &CheckpointStatus| {
         let seconds = made.millis.map(|millis| format!("{:.1}", millis as f64 / 1000.0));
         let (index, jobs) = (made.index.to_string(), made.jobs.to_string());
         [index, utc(made.at_ms), jobs, mebibytes(made.bytes), or_unknown(seconds)]
     };
-    let checkpoints =
-        std::iter::once(["CHECKPOINT", "AT (UTC)", "JOBS", "MIB", "SECONDS"].map(str::to_owned))
-            .chain(checkpoints.iter().map(checkpoint));
-    let (starts, checkpoints): (Vec<_>, Vec<_>) = (starts.collect(), checkpoints.collect());
-    format!("{}\n\n{}", aligned(&starts), aligned(&checkpoints))
+    let headings = ["CHECKPOINT", "AT (UTC)", "JOBS", "MIB", "SECONDS"];
+    format!("{starts}\n\n{}", headed(headings, checkpoints.iter().map(checkpoint)))
 }
 
 /// A time as text. `millis` are milliseconds since 1970.
@@ -253,6 +242,14 @@ fn filled(text: Option<&String>) -> String {
 pub fn word(value: &impl Serialize) -> String {
     let value = serde_json::to_value(value).unwrap_or_default();
     value.as_str().unwrap_or(UNKNOWN).to_owned()
+}
+
+/// [`aligned`] rows below their headings.
+pub fn headed<const COLUMNS: usize>(
+    headings: [&str; COLUMNS],
+    rows: impl IntoIterator<Item = [String; COLUMNS]>,
+) -> String {
+    aligned(&Vec::from_iter(std::iter::once(headings.map(str::to_owned)).chain(rows)))
 }
 
 /// Columns as wide as their widest cell, two spaces apart.
