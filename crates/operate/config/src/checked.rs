@@ -74,7 +74,7 @@ impl Config {
         };
         let life = settings.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
         let hosts = extra_hosts(settings.tls_names.as_deref())?;
-        let issuing = Arc::new(Issuing::check(settings, key, life)?.also_for(hosts));
+        let issuing = Arc::new(Issuing::check(settings, key, life, hosts)?);
         if let (Some(tls), Some(cluster)) = (&self.server.tls, &self.server.cluster) {
             let in_use = (&tls.tls, &cluster.secret);
             self.keyring = MemberKeyring::open(settings, key, &issuing, in_use)?.map(Arc::new);
@@ -190,9 +190,7 @@ pub(super) fn metrics_address(settings: &Settings) -> Result<Option<String>, Con
     if let Ok(port) = typed.trim().parse::<u16>() {
         return Ok(Some(format!("{}:{port}", Ipv4Addr::LOCALHOST)));
     }
-    let address = typed.clone();
-    let refused = |why| ConfigError::Address { key: "metrics", address, why };
-    read_listened(typed).map(Some).map_err(refused)
+    read_listened(typed).map(Some).map_err(|why| ConfigError::address("metrics", typed, why))
 }
 
 /// Reads the password of the console, and refuses a console without a port.

@@ -31,18 +31,18 @@ const OF_OTHERS_THAN_GROUP: u32 = 0o037;
 /// Checks the settings, and reads the secret. The defaults must be merged into them.
 pub(super) fn check(settings: &ClusterSettings) -> Result<ClusterConfig, ConfigError> {
     let listen = needed("cluster.listen", settings.listen.clone())?;
-    check_address("cluster.listen", &listen, port_of)?;
+    port_of(&listen).map_err(|why| ConfigError::address("cluster.listen", &listen, why))?;
     for (key, address) in [
         ("cluster.address", &settings.address),
         ("cluster.client_address", &settings.client_address),
     ] {
         let Some(address) = address else { continue };
-        check_address(key, address, read_dialled)?;
+        read_dialled(address).map_err(|why| ConfigError::address(key, address, why))?;
     }
     if settings.address.is_none() && limits::is_wildcard(&listen) {
         let why = "it is a wildcard: set cluster.address to the address that other members \
                        connect to";
-        return Err(refused_address("cluster.listen", &listen, why));
+        return Err(ConfigError::address("cluster.listen", &listen, why));
     }
     let (secret, _) = read_secret(&needed("cluster.secret_file", settings.secret_file.clone())?)?;
     let secret = match &settings.old_secret_file {
@@ -75,30 +75,16 @@ pub(super) fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> 
         silent_after: time("cluster.silent_after_ms", settings.silent_after_ms)?,
         silent_release: settings.silent_release.unwrap_or_default(),
     };
-    check_times(&timing)?;
-    check_silent_release(&timing)?;
-    Ok(timing)
-}
-
-/// Refuses times with which a healthy cluster would have elections.
-fn check_times(timing: &Timing) -> Result<(), ConfigError> {
-    let Some(TooShort { key, value, of, least, .. }) = limits::too_short(timing) else {
-        return Ok(());
-    };
-    Err(ConfigError::TooShort { key, value_ms: value.as_millis(), of, least_ms: least.as_millis() })
-}
-
-/// Refuses settings with which jobs would become ready again while a silent member may still serve the clients
-/// that hold them.
-fn check_silent_release(timing: &Timing) -> Result<(), ConfigError> {
-    if !limits::releases_too_early(timing) {
-        return Ok(());
+    // A healthy cluster would have elections.
+    if let Some(TooShort { key, value, of, least, .. }) = limits::too_short(&timing) {
+        let (value_ms, least_ms) = (value.as_millis(), least.as_millis());
+        return Err(ConfigError::TooShort { key, value_ms, of, least_ms });
     }
-    Err(ConfigError::SilentRelease {
-        dead_after_ms: timing.dead_after.as_millis(),
-        lease_ms: timing.lease.as_millis(),
-        least_ms: timing.lease_seen_from_outside().as_millis(),
-    })
+    // Jobs would become ready again while a silent member may still serve the clients that hold them.
+    if limits::releases_too_early(&timing) {
+        return Err(ConfigError::SilentRelease(timing));
+    }
+    Ok(timing)
 }
 
 fn needed<T>(key: &'static str, value: Option<T>) -> Result<T, ConfigError> {
@@ -108,22 +94,9 @@ fn needed<T>(key: &'static str, value: Option<T>) -> Result<T, ConfigError> {
 fn time(key: &'static str, millis: Option<u64>) -> Result<Duration, ConfigError> {
     let millis = needed(key, millis)?;
     if !TIME_MS.contains(&millis) {
-        let (least, most) = (*TIME_MS.start(), *TIME_MS.end());
-        return Err(ConfigError::Time { key, value_ms: millis, least, most });
+        return Err(ConfigError::Time { key, value_ms: millis });
     }
     Ok(Duration::from_millis(millis))
-}
-
-fn check_address<T>(
-    key: &'static str,
-    address: &str,
-    read: impl Fn(&str) -> Result<T, &'static str>,
-) -> Result<(), ConfigError> {
-    read(address).map(drop).map_err(|why| refused_address(key, address, why))
-}
-
-fn refused_address(key: &'static str, address: &str, why: &'static str) -> ConfigError {
-    ConfigError::Address { key, address: address.to_owned(), why }
 }
 
 /// Reads the secret. Also returns whether an editor may change its bytes.

@@ -97,13 +97,6 @@ fn secret_beside(declaration: &Path, file: &Path) -> Result<DeclaredSecret, Stri
         .map_err(|it| it.to_string())
 }
 
-/// The secret files of a declaration that every user can read.
-pub(crate) fn open_secret_files(path: &Path) -> Vec<PathBuf> {
-    let is_open =
-        |it: &PathBuf| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0);
-    secret_files(path).into_iter().filter(is_open).collect()
-}
-
 pub(crate) fn secret_files(path: &Path) -> Vec<PathBuf> {
     let Ok(File { secret_file, agents, operators, .. }) = read(path) else { return Vec::new() };
     let of_clients = agents

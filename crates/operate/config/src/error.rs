@@ -4,6 +4,8 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use beanpole_raft::Timing;
+use beanpole_server::limits::TIME_MS;
 use beanpole_system::memory::BUDGET_FLOOR_BYTES;
 
 /// The end of the message if the budget that is too small is the default.
@@ -159,31 +161,21 @@ pub enum ConfigError {
         why: String,
     },
     /// A time is out of its range.
-    #[error("invalid {key} {value_ms}: expected {least} to {most} milliseconds")]
+    #[error("invalid {key} {value_ms}: expected {} to {} milliseconds", TIME_MS.start(), TIME_MS.end())]
     Time {
         /// The key.
         key: &'static str,
         /// Its value, milliseconds.
         value_ms: u64,
-        /// The least, included.
-        least: u64,
-        /// The most, included.
-        most: u64,
     },
-    /// Jobs would become ready while clients of a silent member still hold them.
+    /// With these times, jobs would become ready while clients of a silent member still hold them.
     #[error(
-        "cluster.dead_after_ms is {dead_after_ms}: with silent_release it must be more than \
-         {least_ms} milliseconds, lease_ms ({lease_ms}) and a margin for late ticks, or jobs reserved \
-         through an unreachable member could be delivered twice"
+        "cluster.dead_after_ms is {}: with silent_release it must be more than \
+         {} milliseconds, lease_ms ({}) and a margin for late ticks, or jobs reserved \
+         through an unreachable member could be delivered twice",
+        .0.dead_after.as_millis(), .0.lease_seen_from_outside().as_millis(), .0.lease.as_millis()
     )]
-    SilentRelease {
-        /// Its value, milliseconds.
-        dead_after_ms: u128,
-        /// The lease, milliseconds.
-        lease_ms: u128,
-        /// What it must be more than, milliseconds.
-        least_ms: u128,
-    },
+    SilentRelease(Timing),
     /// A time is too short in relation to another.
     #[error("{key} is {value_ms}: it must be more than {least_ms} milliseconds, {of}")]
     TooShort {
@@ -199,13 +191,17 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
+    pub(super) fn address(key: &'static str, address: &str, why: &'static str) -> Self {
+        Self::Address { key, address: address.to_owned(), why }
+    }
+
     /// The key whose value is refused, if it is a single one.
     pub(super) fn key(&self) -> Option<&'static str> {
         match self {
             Self::Memory { is_default: false, .. } => Some("memory"),
             Self::Listen { .. } => Some("listen"),
             Self::Secret { .. } => Some("cluster.secret_file"),
-            Self::SilentRelease { .. } => Some("cluster.dead_after_ms"),
+            Self::SilentRelease(_) => Some("cluster.dead_after_ms"),
             Self::TooLittle { key, .. }
             | Self::Address { key, .. }
             | Self::Time { key, .. }

@@ -36,10 +36,12 @@ pub struct Issuing {
 }
 
 impl Issuing {
+    /// The certificate also gets `extra_hosts`, from the first call of [`Self::renew`].
     pub(super) fn check(
         settings: &Settings,
         ca_key: &Path,
         life: &str,
+        extra_hosts: Vec<String>,
     ) -> Result<Self, ConfigError> {
         let needs = |other| ConfigError::Needs { key: "tls_ca_key", other };
         let cluster = settings.cluster.as_ref().ok_or(needs("a [cluster] table"))?;
@@ -59,16 +61,9 @@ impl Issuing {
             successor: Mutex::default(),
             certificate: settings.tls_certificate.clone().ok_or(needs("tls_certificate"))?,
             key: settings.tls_key.clone().ok_or(needs("tls_key"))?,
-            hosts,
-            may_lack_hosts: AtomicBool::new(false),
+            may_lack_hosts: AtomicBool::new(!extra_hosts.is_empty()),
+            hosts: [hosts, extra_hosts].concat(),
         })
-    }
-
-    /// Also puts `hosts` into the certificate, from the next call of [`Self::renew`].
-    pub(super) fn also_for(mut self, hosts: Vec<String>) -> Self {
-        self.may_lack_hosts = AtomicBool::new(!hosts.is_empty());
-        self.hosts.extend(hosts);
-        self
     }
 
     /// Replaces the certificate file if half of its lifetime is over, or peers would reject it. The key stays, so one
@@ -101,14 +96,9 @@ impl Issuing {
 
 /// Reads the setting `tls_names`.
 pub(super) fn extra_hosts(names: Option<&str>) -> Result<Vec<String>, ConfigError> {
-    let host = |name: &str| {
-        let why = "expected DNS names or IP addresses, separated by commas";
-        certificate_host(name).ok_or_else(|| ConfigError::Address {
-            key: "tls_names",
-            address: name.to_owned(),
-            why,
-        })
-    };
+    let why = "expected DNS names or IP addresses, separated by commas";
+    let host =
+        |name| certificate_host(name).ok_or_else(|| ConfigError::address("tls_names", name, why));
     names.unwrap_or_default().split([',', ' ']).filter(|it| !it.is_empty()).map(host).collect()
 }
 

@@ -19,7 +19,7 @@ use beanpole_planted as planted;
 const PREFIX: &str = "BEANPOLE_";
 
 /// A variable that begins with this changes only a default.
-const DEFAULT_PREFIX: &str = "BEANPOLE_DEFAULT_";
+pub(super) const DEFAULT_PREFIX: &str = "BEANPOLE_DEFAULT_";
 
 /// Pairs of a switch and a setting that answer the same question. So a source with one of them overrides both.
 const ALTERNATIVES: [[&str; 2]; 2] = [["never_sync", "sync_every"], ["in_memory", "data_dir"]];
@@ -63,14 +63,8 @@ impl Layer {
         Self::of_prefix(PREFIX, variables.filter(|(name, _)| !is_default_variable(name)))
     }
 
-    /// Like [`Self::of_variables`], for those that change defaults.
-    pub(super) fn of_default_variables(
-        variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<(Self, Vec<String>), ConfigError> {
-        Self::of_prefix(DEFAULT_PREFIX, variables)
-    }
-
-    fn of_prefix(
+    /// Like [`Self::of_variables`], for those that begin with `prefix`.
+    pub(super) fn of_prefix(
         prefix: &str,
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<(Self, Vec<String>), ConfigError> {

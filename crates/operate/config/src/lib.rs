@@ -43,7 +43,7 @@ pub use default_dir::{default_data_dir, default_data_dirs};
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
 pub use keyring::MemberKeyring;
-use layer::{Layer, Source};
+use layer::{DEFAULT_PREFIX, Layer, Source};
 pub use member_flags::MemberFlags;
 pub use new_member::{check_declared_member, check_new_member};
 pub use number::{NumberError, read_size};
@@ -88,7 +88,7 @@ impl Loaded {
         let of_file = file.map(file::read).transpose()?.unwrap_or_default();
         let variables = Vec::from_iter(variables);
         let (of_variables, unknown) = Layer::of_variables(variables.iter().cloned())?;
-        let (preset, unknown_presets) = Layer::of_default_variables(variables.into_iter())?;
+        let (preset, unknown_presets) = Layer::of_prefix(DEFAULT_PREFIX, variables.into_iter())?;
         let unknown_variables = [unknown, unknown_presets].concat();
         if let Some(path) = file {
             of_file.check_alternatives(&path.display())?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::declaration::{FILE_BYTES_MAX, open_secret_files, secret_files};
+use super::declaration::{FILE_BYTES_MAX, secret_files};
 use beanpole_admin::{inheritance, rule_warnings};
 use beanpole_declared::Declaration;
 use beanpole_protocol::admin::{PatternRules, RulesChange};
@@ -26,18 +26,17 @@ pub struct Review {
 /// Reviews the `declaration` that was read from `path`.
 pub fn review_declaration(path: &Path, declaration: &Declaration) -> Review {
     let Review { mut mistakes, mut warnings } = Review::default();
-    for file in secret_files(path).iter().filter(|it| is_placeholder(it)) {
+    let secret_files = secret_files(path);
+    for file in secret_files.iter().filter(|it| is_placeholder(it)) {
         mistakes.push(format!(
             "the secret in {} is a placeholder that was not filled in, so others can guess it: create one with \
              `openssl rand -hex 32`",
             file.display()
         ));
     }
-    warnings.extend(
-        open_secret_files(path)
-            .iter()
-            .map(|it| format!("every user can read the secret in {}", it.display())),
-    );
+    for file in secret_files.iter().filter(|it| is_public(it)) {
+        warnings.push(format!("every user can read the secret in {}", file.display()));
+    }
     if declaration.peers.len() == 2 {
         warnings.push("two peers tolerate no failure: list three".to_owned());
     }
@@ -65,6 +64,10 @@ pub fn review_declaration(path: &Path, declaration: &Declaration) -> Review {
         }
     }
     Review { mistakes, warnings }
+}
+
+fn is_public(file: &Path) -> bool {
+    read_small_file(file, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0)
 }
 
 fn is_placeholder(file: &Path) -> bool {

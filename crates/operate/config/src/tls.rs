@@ -27,12 +27,8 @@ pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigErro
     {
         return Err(needs(key, "tls_ca"));
     }
-    let listen = settings.tls_listen.as_deref().map(read_listened).transpose();
-    let listen = listen.map_err(|why| ConfigError::Address {
-        key: "tls_listen",
-        address: settings.tls_listen.clone().unwrap_or_default(),
-        why,
-    })?;
+    let read = |it| read_listened(it).map_err(|why| ConfigError::address("tls_listen", it, why));
+    let listen = settings.tls_listen.as_deref().map(read).transpose()?;
     let files = Files { own: Some(own), authority: tls_ca.clone(), revoked: tls_crl.clone() };
     Ok(Some(TlsConfig {
         tls: Arc::new(Tls::open_as(files, role(settings))?),
