@@ -87,9 +87,7 @@ impl Cluster {
                  connection is being intercepted"
             )));
         }
-        errors.dedup();
-        let source = io::Error::other(errors.join("; "));
-        Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
+        Err(AskError::nobody(&token.addresses, errors).into())
     }
 
     /// The same members, if they can prove that they have this CA.

@@ -12,11 +12,11 @@ use toml::{Table, Value};
 use toml_edit::TomlError;
 
 use super::error::SetupError;
-use super::files::{Directory, find_text, give_to_owner_of, replace};
+use super::files::{find_text, give_to_owner_of, replace};
 use super::open_dir::OpenDir;
 use super::toml_editor::Edit;
 use beanpole_protocol::format_seconds;
-use beanpole_tls::certificate_host;
+use beanpole_tls::{KeyFiles, certificate_host};
 
 /// The files in a member's credentials directory.
 pub(crate) const CA: &str = "ca.pem";
@@ -211,7 +211,7 @@ pub(crate) fn base_port(address: &str) -> Option<u16> {
 /// Writes the file. An earlier one is saved beside it, because some of its settings are replaced.
 pub(crate) fn write(
     config: &Path,
-    (data_dir, credentials): (&Path, &Directory),
+    data_dir: &Path,
     address: &MemberAddress,
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
@@ -219,7 +219,8 @@ pub(crate) fn write(
     if let Some(text) = text.as_ref().filter(|_| !table.contains_key("tls_ca_key")) {
         replace_like(config, &config.with_added_extension("before-cluster"), text)?;
     }
-    let file = |name| credentials.path(name).to_string_lossy().as_ref().into();
+    let file =
+        |name| data_dir.join(KeyFiles::DIRECTORY).join(name).to_string_lossy().as_ref().into();
     let listened = address.listened();
     let mut settings = vec![
         ("data_dir", data_dir.to_string_lossy().as_ref().into()),

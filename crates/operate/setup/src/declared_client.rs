@@ -79,17 +79,11 @@ impl DeclaredAccess {
         secret: &DeclaredSecret,
         known: Option<String>,
     ) -> Result<(&String, Introduction), SetupError> {
-        let attempts = self
-            .peers
-            .iter()
-            .map(|address| async move {
-                introduction(address, secret)
-                    .await
-                    .map(|it| (address, it))
-                    .map_err(|why| format!("{address}: {why}"))
-            })
-            .collect();
-        let (found, mut errors) = gather(attempts, HEAD_START).await;
+        let attempts = self.peers.iter().map(|address| async move {
+            let introduced = introduction(address, secret).await;
+            introduced.map(|it| (address, it)).map_err(|why| format!("{address}: {why}"))
+        });
+        let (found, mut errors) = gather(attempts.collect(), HEAD_START).await;
         // A retry logs only an error that differs.
         errors.sort();
         let newest = found

@@ -1,7 +1,7 @@
 //! The files of a member that `beanpole member` runs. Its configuration file is generated at each start.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,11 +82,6 @@ impl DeclaredMember {
         MemberAddress::of_peer(&recorded.filter(|_| self.layout.has_data())?, 0).ok()
     }
 
-    /// Whether `beanpole member` has run in this data directory.
-    fn has_run_in(dir: &Path) -> bool {
-        dir.join(DECLARED_CONFIG).exists()
-    }
-
     /// Gives an empty member its keys. `secret` is the bootstrap secret.
     ///
     /// # Errors
@@ -125,20 +120,15 @@ impl DeclaredMember {
         settings: &BTreeMap<&str, toml::Value>,
     ) -> Result<(), SetupError> {
         let (config, keys) = (&self.layout.config, self.layout.credentials());
-        let draft = Layout { config: config.with_extension("draft"), ..self.layout.clone() };
+        let draft = config.with_extension("draft");
         // With this key, the file counts as generated, and no copy of it is kept.
-        replace_private(&draft.config, &format!("{HEADING}tls_ca_key = \"\"\n"))?;
+        replace_private(&draft, &format!("{HEADING}tls_ca_key = \"\"\n"))?;
         host.certify(&self.address, certificate_seconds)?;
-        configuration::write(
-            &draft.config,
-            (&draft.data_dir, &keys),
-            &self.address,
-            certificate_seconds,
-        )?;
-        draft.configure(settings)?;
+        configuration::write(&draft, &self.layout.data_dir, &self.address, certificate_seconds)?;
+        configuration::add(&draft, settings)?;
         // A volume driver may have opened all files to the group, and the server refuses such a secret.
         keys.write(SECRET, &keys.read(SECRET)?)?;
-        RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
+        RealDisk.rename(&draft, config).map_err(cannot("write", config))
     }
 
     /// The clients of the last [`Self::save_clients`], if they can be read and the members' `secret` is the same.
@@ -174,9 +164,8 @@ impl DeclaredMember {
     /// The created member at this address has another data directory, whose jobs would be left behind.
     pub fn converted_config(&self) -> Result<Option<PathBuf>, SetupError> {
         let dir = &self.layout.data_dir;
-        if Self::has_run_in(dir)
-            || self.layout.credentials().path(Mark::RestoredFrom.file()).exists()
-        {
+        let has_run = dir.join(DECLARED_CONFIG).exists();
+        if has_run || self.layout.credentials().path(Mark::RestoredFrom.file()).exists() {
             return Ok(None);
         }
         let is_here = |config: &PathBuf| {

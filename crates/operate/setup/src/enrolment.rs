@@ -178,16 +178,13 @@ pub(crate) async fn enrol(
         },
     };
     token.iter().try_for_each(|token| save_join_token(dir, token))?;
-    let files = [
-        (KEY, Some(key)),
-        (CA, Some(cluster.ca.clone())),
-        (CERTIFICATE, Some(certificate)),
-        (MEMBERS, cluster.listed.as_ref().map(|it| it.join("\n"))),
-        (KeyFiles::GENERATION, Some(format!("{}\n", cluster.generation()))),
-        // Last, because a running agent then reads the others again.
-        (TOKEN, Some(line)),
-    ];
-    files.iter().try_for_each(|(file, text)| text.iter().try_for_each(|text| dir.write(file, text)))
+    dir.write(KEY, &key)?;
+    dir.write(CA, &cluster.ca)?;
+    dir.write(CERTIFICATE, &certificate)?;
+    cluster.listed.iter().try_for_each(|it| dir.write(MEMBERS, &it.join("\n")))?;
+    dir.write(KeyFiles::GENERATION, &format!("{}\n", cluster.generation()))?;
+    // Last, because a running agent then reads the others again.
+    dir.write(TOKEN, &line)
 }
 
 /// Only agents join again by themselves.

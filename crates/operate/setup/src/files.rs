@@ -178,6 +178,13 @@ pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
     }
 }
 
+pub(crate) fn require_no_link(path: &Path) -> Result<(), SetupError> {
+    match path.is_symlink() {
+        true => Err(SetupError::Refused(format!("{} must not be a symbolic link", path.display()))),
+        false => Ok(()),
+    }
+}
+
 /// Locks a directory until the result is dropped.
 pub(crate) fn lock_dir(dir: &Path, how: FlockOperation) -> io::Result<OwnedFd> {
     let opened = rustix::fs::open(dir, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;

@@ -1,6 +1,5 @@
 //! Where the files of a host are, and who runs its process: the systemd unit of the package, or the command itself.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use nix::unistd::{Uid, User};
 
 use super::configuration;
 use super::error::{SetupError, cannot};
-use super::files::{Directory, find_text, replace_private, state_dir};
+use super::files::{Directory, find_text, replace_private, require_no_link, state_dir};
 use super::open_dir::OpenDir;
 use super::rotation_files::ROTATION;
 use beanpole_tls::KeyFiles;
@@ -310,15 +309,6 @@ impl Layout {
         data_dir.join(CREDENTIALS).join(TRIAL).exists()
     }
 
-    /// Adds settings to the configuration file. A key of the table `[cluster]` begins with `cluster.`.
-    ///
-    /// # Errors
-    ///
-    /// The file is invalid, or cannot be written.
-    pub fn configure(&self, settings: &BTreeMap<&str, toml::Value>) -> Result<(), SetupError> {
-        configuration::add(&self.config, settings)
-    }
-
     /// Starts or restarts the service.
     ///
     /// # Errors
@@ -357,12 +347,7 @@ impl Layout {
 
     /// Refuses a link before anything is changed. [`OpenDir`] deals with one that appears later.
     pub(crate) fn require_own_credentials(&self) -> Result<(), SetupError> {
-        match self.credentials().0 {
-            dir if dir.is_symlink() => {
-                Err(SetupError::Refused(format!("{} must not be a symbolic link", dir.display())))
-            }
-            _ => Ok(()),
-        }
+        require_no_link(&self.credentials().0)
     }
 
     pub(crate) fn credentials(&self) -> Directory {

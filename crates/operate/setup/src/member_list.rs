@@ -70,7 +70,8 @@ fn valid(MemberAddresses { address, client_address }: MemberAddresses) -> Option
     })
 }
 
-fn split(address: &str) -> Option<(&str, u16)> {
+/// The host and the port of a valid address.
+pub(crate) fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     (!host.is_empty() && !host.contains(char::is_whitespace)).then_some((host, port.parse().ok()?))
 }

@@ -60,11 +60,10 @@ impl Patience {
 }
 
 pub(crate) fn if_unanswered<T>(result: &Result<T, SetupError>) -> Option<String> {
-    result
-        .as_ref()
-        .err()
-        .filter(|it| matches!(it, SetupError::Unanswered(_)))
-        .map(ToString::to_string)
+    match result {
+        Err(SetupError::Unanswered(error)) => Some(error.to_string()),
+        _ => None,
+    }
 }
 
 pub(crate) fn if_refused_or_unanswered<T>(result: &Result<T, SetupError>) -> Option<String> {

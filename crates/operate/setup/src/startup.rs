@@ -9,10 +9,11 @@ use super::host::{HostLock, Mark};
 use super::layout::Layout;
 use super::retries::{Patience, if_refused_or_unanswered};
 use super::token::{JoinToken, NewInvitation};
+use beanpole_admin::membership::{is_down, is_up};
 use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, status_when};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, Contact, PHASE_REPLAYING, PHASE_SERVING,
-    PHASE_WAITING, REPEATED_MAX, Reply, Request,
+    AccessReply, AccessRequest, ClusterStatus, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
+    REPEATED_MAX, Reply, Request,
 };
 use beanpole_system::disk::{RealDisk, remove_if_there};
 
@@ -191,11 +192,9 @@ fn is_voter(own: &ClusterStatus) -> bool {
 
 /// Whether `member` is a running voter without which the cluster would survive no failure, or while another is down.
 fn is_needed(own: &ClusterStatus, member: u64) -> bool {
-    let is_up = |contact| matches!(contact, Contact::Here | Contact::Heard);
-    let is_any_down =
-        own.members.iter().any(|it| matches!(it.contact, Contact::Silent | Contact::Dead));
+    let is_any_down = own.members.iter().any(is_down);
     own.voters.iter().any(|it| it.contains(&member) && (it.len() <= 3 || is_any_down))
-        && own.members.iter().any(|it| it.id == member && is_up(it.contact))
+        && own.members.iter().any(|it| it.id == member && is_up(it))
 }
 
 async fn patiently<T, F: Future<Output = Result<T, SetupError>>>(

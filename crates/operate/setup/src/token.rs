@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use super::error::SetupError;
 use super::files::find_text;
 use super::hidden_arguments::revealed;
+use super::member_list;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Invitation, Reply, Request};
 use beanpole_system::random;
@@ -243,13 +244,8 @@ impl JoinToken {
         let is_hex = |(text, digits): (&str, usize)| {
             text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
-        let has_port = |address: &str| {
-            address
-                .rsplit_once(':')
-                .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-        };
         let is_valid = [ca, id, secret].into_iter().zip(DIGITS).all(is_hex)
-            && addresses.split(',').all(has_port);
+            && addresses.split(',').all(|it| member_list::split(it).is_some());
         is_valid.then(|| Self {
             role,
             ca: ca.to_owned(),

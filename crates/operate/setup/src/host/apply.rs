@@ -13,7 +13,7 @@ use super::state::{FATE, Mark};
 use crate::cluster::{Cluster, claim_file};
 use crate::configuration::{self, CA, CA_KEY, CERTIFICATE, KEY, MemberAddress, SECRET, TOKENS};
 use crate::error::{SetupError, cannot};
-use crate::files::{Directory, create_private_dir};
+use crate::files::{Directory, create_private_dir, require_no_link};
 use crate::layout::{Layout, Service};
 use crate::rotation_files::ROTATION;
 use crate::token::{JoinToken, Secret};
@@ -154,17 +154,18 @@ impl HostLock {
                 Step::Certify => certify(&dir, address(), material.certificate_seconds)?,
                 Step::Configure => {
                     create_private_dir(&root.0)?;
-                    configuration::write(
-                        &layout.config,
-                        (&root.0, &dir),
-                        address(),
-                        material.certificate_seconds,
-                    )?;
+                    let seconds = material.certificate_seconds;
+                    configuration::write(&layout.config, &root.0, address(), seconds)?;
                 }
                 Step::ForgetFate => root.remove(FATE)?,
             }
         }
         Ok(applied)
+    }
+
+    /// Writes the certificate of a declared member, which it gets at each start.
+    pub(crate) fn certify(&self, address: &MemberAddress, seconds: u32) -> Result<(), SetupError> {
+        certify(&self.layout.credentials(), address, seconds)
     }
 
     /// For a decision without [`Step::Redeem`].
@@ -216,12 +217,7 @@ fn copy(old: &Directory, new: &Directory) -> Result<(), SetupError> {
     for name in names {
         let path = old.path(&name);
         // The server's user could otherwise have root copy any file for it.
-        if path.is_symlink() {
-            return Err(SetupError::Refused(format!(
-                "{} must not be a symbolic link",
-                path.display()
-            )));
-        }
+        require_no_link(&path)?;
         if path.is_file() {
             new.write(&name, &old.read(&name)?)?;
         }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::apply::{Applied, Keys, Material};
-use super::intent::{Backup, Decision, Intent, Join, KeySource, Offered, Restore, Step};
+use super::intent::{Backup, Choices, Decision, Intent, Join, KeySource, Offered, Step};
 use super::lock::HostLock;
 use super::neighbors;
 use super::plan::plan;
@@ -24,25 +24,6 @@ use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::RealDisk;
 use beanpole_tls::KeyFiles;
 use beanpole_wal::identity;
-
-/// The flags of the commands. Each uses its own.
-#[derive(Clone, Debug, Default)]
-pub struct Choices {
-    /// `--force`.
-    pub is_forced: bool,
-    /// `join --replace`.
-    pub replaced: Option<u64>,
-    /// `join --fresh`.
-    pub is_fresh: bool,
-    /// `restore --port`.
-    pub is_port_given: bool,
-    /// `restore --trial`.
-    pub is_trial: bool,
-    /// `restore --again`.
-    pub is_again: bool,
-    /// `restore --no-start`.
-    pub is_declared: bool,
-}
 
 /// Reads the member addresses from the queue in a data directory.
 type ReadMembers = fn(&Path) -> Vec<String>;
@@ -172,8 +153,8 @@ impl HostLock {
         address: &MemberAddress,
         choices: &Choices,
     ) -> Result<PathBuf, SetupError> {
-        match plan(&restore(address, choices), &HostState::read(&self.layout).await?, &offer(false))
-        {
+        let intent = Intent::Restore(address.clone(), choices.clone());
+        match plan(&intent, &HostState::read(&self.layout).await?, &offer(false)) {
             Ok(_) | Err(Refusal::NeedsBackup) => self.new_draft(),
             Err(refusal) => Err(refusal.explain(&self.layout)),
         }
@@ -193,7 +174,8 @@ impl HostLock {
             ..backup((cluster, entry), sealed.map(|it| it.ca.as_str()), unsealed.as_ref())
         };
         let offered = Offered { backup: Some(backup), ..offer(choices.is_forced) };
-        Ok(Plan { unsealed, ..self.decide(restore(address, choices), offered, members).await? })
+        let intent = Intent::Restore(address.clone(), choices.clone());
+        Ok(Plan { unsealed, ..self.decide(intent, offered, members).await? })
     }
 
     /// Plans a restore for a single server or a manual setup.
@@ -222,12 +204,8 @@ impl HostLock {
         is_alone: bool,
         may_recover: bool,
     ) -> Result<Plan, SetupError> {
-        self.decide(
-            Intent::Declared { address: address.clone(), is_alone, may_recover },
-            offer(false),
-            |_| Vec::new(),
-        )
-        .await
+        let intent = Intent::Declared { address: address.clone(), is_alone, may_recover };
+        self.decide(intent, offer(false), |_| Vec::new()).await
     }
 
     /// Gives an empty peer new keys, or those in the reply of a cluster with this CA and generation.
@@ -242,20 +220,6 @@ impl HostLock {
         }
         let planned = plan(&Intent::DeclaredKeys, &HostState::read_files(&self.layout)?, &offered);
         self.apply_now(&planned.map_err(|it| it.explain(&self.layout))?, material).map(drop)
-    }
-
-    /// Writes the certificate of a declared member, which it gets at each start.
-    pub(crate) fn certify(
-        &self,
-        address: &MemberAddress,
-        certificate_seconds: u32,
-    ) -> Result<(), SetupError> {
-        let decision = Decision {
-            steps: vec![Step::Certify],
-            address: Some(address.clone()),
-            ..Decision::default()
-        };
-        self.apply_now(&decision, Material { certificate_seconds, ..Material::default() }).map(drop)
     }
 
     /// Takes the steps of a plan. Only a new certificate needs `certificate_seconds`.
@@ -306,7 +270,7 @@ async fn decide(
     let decision = plan(intent, state, &offered).map_err(|it| it.explain(layout))?;
     let former_members = match intent {
         Intent::Recover { .. } | Intent::Copy => members(&layout.data_dir).len(),
-        Intent::Restore(Restore { is_trial: false, is_declared: false, .. }) => {
+        Intent::Restore(_, Choices { is_trial: false, is_declared: false, .. }) => {
             offered.backup.as_ref().map_or(0, |it| it.addresses.len())
         }
         _ => 0,
@@ -354,17 +318,6 @@ pub(super) fn offer(is_forced: bool) -> Offered {
         now_ms: SystemClock::new(None).wall_nanos() / 1_000_000,
         ..Offered::default()
     }
-}
-
-pub(super) fn restore(address: &MemberAddress, choices: &Choices) -> Intent {
-    let Choices { is_port_given, is_trial, is_again, is_declared, .. } = *choices;
-    Intent::Restore(Restore {
-        address: address.clone(),
-        is_port_given,
-        is_trial,
-        is_again,
-        is_declared,
-    })
 }
 
 /// `ca` is the fingerprint in the backup.

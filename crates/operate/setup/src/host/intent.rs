@@ -11,7 +11,7 @@ pub(super) enum Intent {
     Create(MemberAddress),
     Join(Join),
     /// `restore --address`.
-    Restore(Restore),
+    Restore(MemberAddress, Choices),
     /// `restore --config`, for a single server or a manual setup.
     RestoreData,
     /// `cluster recover`, with the cluster whose loss the operator has confirmed.
@@ -40,15 +40,23 @@ pub(super) struct Join {
     pub(super) is_fresh: bool,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Restore {
-    pub(super) address: MemberAddress,
-    /// Otherwise, the port of `address` is only the last resort.
-    pub(super) is_port_given: bool,
-    pub(super) is_trial: bool,
-    pub(super) is_again: bool,
-    /// `beanpole member` will start it.
-    pub(super) is_declared: bool,
+/// The flags of the commands. Each uses its own.
+#[derive(Clone, Debug, Default)]
+pub struct Choices {
+    /// `--force`.
+    pub is_forced: bool,
+    /// `join --replace`.
+    pub replaced: Option<u64>,
+    /// `join --fresh`.
+    pub is_fresh: bool,
+    /// `restore --port`. Otherwise, the port of the address is only the last resort.
+    pub is_port_given: bool,
+    /// `restore --trial`.
+    pub is_trial: bool,
+    /// `restore --again`.
+    pub is_again: bool,
+    /// `restore --no-start`: `beanpole member` will start it.
+    pub is_declared: bool,
 }
 
 /// What the world outside of the host offers. The planner asks for a part when it needs that.

@@ -10,6 +10,7 @@ use nix::unistd::Uid;
 
 use super::exchange::{self, DRAFT, ENTRIES, give};
 use super::refusal::Refusal;
+use crate::configuration;
 use crate::directory_lock::DirectoryLock;
 use crate::error::{SetupError, cannot};
 use crate::files::create_private_dir;
@@ -97,7 +98,7 @@ impl HostLock {
     ///
     /// The file is invalid, or cannot be written.
     pub fn configure(&self, settings: &BTreeMap<&str, toml::Value>) -> Result<(), SetupError> {
-        self.layout.configure(settings)
+        configuration::add(&self.layout.config, settings)
     }
 
     /// Gives a queue that root has written to the owner of the directory.

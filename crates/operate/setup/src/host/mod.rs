@@ -43,9 +43,10 @@ mod state;
 mod tests;
 
 pub use apply::{Applied, Keys};
-pub use commands::{Choices, Plan};
+pub use commands::Plan;
 pub(crate) use commands::{check_declared, fate_of};
 pub(crate) use exchange::PREVIOUS;
+pub use intent::Choices;
 pub use lock::HostLock;
 pub(crate) use read::fate_line;
 pub(crate) use state::{FATE, Mark};

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::commands::{Choices, backup, offer, restore};
-use super::intent::{Decision, Intent, Join, Key, Neighbor, Neighbors, Offered, Step};
+use super::commands::{backup, offer};
+use super::intent::{Choices, Decision, Intent, Join, Key, Neighbor, Neighbors, Offered, Step};
 use super::lock::HostLock;
 use super::plan::plan;
 use super::state::{CREATE, Config, Credentials, HostState, Mark, Queue, Server};
@@ -236,8 +236,8 @@ impl Command {
         has_key: bool,
     ) -> Self {
         let keys = KeyFiles::read(member).ok().flatten().expect("it was created");
-        let (mut command, cluster) =
-            (Self::new(restore(address, choices)), state_of(member).cluster().unwrap_or(0));
+        let mut command = Self::new(Intent::Restore(address.clone(), choices.clone()));
+        let cluster = state_of(member).cluster().unwrap_or(0);
         command.offered.backup = Some(backup(
             (&format!("{cluster:032x}"), entry),
             Some(&fingerprint(keys.ca())),

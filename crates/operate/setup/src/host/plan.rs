@@ -1,7 +1,7 @@
 //! Decides what a command does with a host. It is pure: all refusals come before the first step.
 
 use super::intent::{
-    Backup, Decision, Intent, Join, Key, KeySource, Neighbor, Offered, Restore, Step,
+    Backup, Choices, Decision, Intent, Join, Key, KeySource, Neighbor, Offered, Step,
 };
 use super::refusal::Refusal;
 use super::state::{CREATE, Config, Credentials, HostState, JOIN, Mark, Queue, Server, WITH_KEYS};
@@ -18,7 +18,7 @@ pub(super) fn plan(intent: &Intent, state: &HostState, offered: &Offered) -> Pla
     let steps = match intent {
         Intent::Create(address) => return create(address, state, offered),
         Intent::Join(intent) => return join(intent, state, offered),
-        Intent::Restore(intent) => return restore(intent, state, offered),
+        Intent::Restore(address, choices) => return restore(address, choices, state, offered),
         Intent::RestoreData => restore_data(state, offered)?,
         Intent::Recover { confirmed } => recover(*confirmed, state, offered)?,
         Intent::Copy => {
@@ -175,26 +175,31 @@ fn is_obsolete(intent: &Join, state: &HostState, offered: &Offered) -> Planned<b
     }
 }
 
-fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
-    refuse_if(state.is_declared && !intent.is_declared, Refusal::DeclaredForRestore)?;
-    require_restorable(intent.is_trial, state)?;
+fn restore(
+    given: &MemberAddress,
+    flags: &Choices,
+    state: &HostState,
+    offered: &Offered,
+) -> Planned {
+    refuse_if(state.is_declared && !flags.is_declared, Refusal::DeclaredForRestore)?;
+    require_restorable(flags.is_trial, state)?;
     require_stopped(state)?;
     let backup = offered.backup.as_ref().ok_or(Refusal::NeedsBackup)?;
-    let port = old_port(&intent.address.host, &backup.addresses, state)
-        .filter(|_| !intent.is_port_given && !intent.is_trial);
-    let address = port.map_or_else(|| intent.address.clone(), |port| intent.address.on_port(port));
+    let port = old_port(&given.host, &backup.addresses, state)
+        .filter(|_| !flags.is_port_given && !flags.is_trial);
+    let address = port.map_or_else(|| given.clone(), |port| given.on_port(port));
     let decision =
         Decision { address: Some(address.clone()), must_start: true, ..Decision::default() };
     // A supervisor that repeats the command must not undo what has happened since.
-    if !intent.is_again && is_restored(backup, state)? {
+    if !flags.is_again && is_restored(backup, state)? {
         return Ok(Decision { steps: resumed_restore(&address, state)?, ..decision });
     }
     // Its peers would then have data too, and go on as a second cluster.
     refuse_if(
-        intent.is_declared && !intent.is_again && state.has_identity(),
+        flags.is_declared && !flags.is_again && state.has_identity(),
         Refusal::DeclaredHasQueue,
     )?;
-    let keys = if intent.is_trial { KeySource::Trial } else { key_source(backup, state) };
+    let keys = if flags.is_trial { KeySource::Trial } else { key_source(backup, state) };
     if keys != KeySource::Trial {
         let is_called = offered.neighbors.as_ref().is_some_and(|it| it.caller.is_some());
         let has_old_keys = keys != KeySource::New;
@@ -204,7 +209,7 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
             // Invited hosts follow only the old keys, but declared ones also follow a new CA.
             let loses_its_hosts = is_of_backup && (has_old_keys || it.lineage.is_declared);
             // Declared hosts follow one of their peers, whichever backup it has restored.
-            let has_this_peer = intent.is_declared && it.lineage.is_declared && is_called;
+            let has_this_peer = flags.is_declared && it.lineage.is_declared && is_called;
             let has_this_member = is_own(it, state, keys == KeySource::Local);
             loses_its_hosts || has_this_peer || has_this_member
         };

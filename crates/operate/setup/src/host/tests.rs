@@ -6,8 +6,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::io::Write;
 
-use super::commands::{Choices, restore};
-use super::intent::{Backup, Decision, Intent, Join, Neighbor, Step};
+use super::intent::{Backup, Choices, Decision, Intent, Join, Neighbor, Step};
 use super::model::{Command, Model};
 use super::plan::plan;
 use super::refusal::Refusal;
@@ -67,7 +66,7 @@ fn commands() -> Vec<Command> {
     ];
     let mut disasters = vec![Command::recover(0)];
     for ((port, choices), is_unsealed) in flags.iter().flat_map(|it| [(it, false), (it, true)]) {
-        let mut command = Command::new(restore(&address(*port), choices));
+        let mut command = Command::new(Intent::Restore(address(*port), choices.clone()));
         command.offered.backup = Some(Backup {
             cluster: format!("{A:032x}"),
             lineage: Some(lineage("a", 0)),
@@ -257,7 +256,7 @@ fn check_command(
     let end = stops.last().expect("there is the first");
     let started = starts(end, command);
     let is_repeatable = match &command.intent {
-        Intent::Restore(it) => !it.is_again && !it.is_trial,
+        Intent::Restore(_, it) => !it.is_again && !it.is_trial,
         Intent::Recover { .. } => before.cluster().is_some(),
         Intent::RestoreData | Intent::DeclaredKeys => false,
         _ => true,
