@@ -44,7 +44,7 @@ pub(crate) struct Jobs<'a> {
     survey: &'a Survey,
     log: &'a Log,
     has_bodies: bool,
-    followed_max: usize,
+    pub(super) followed_max: usize,
     /// `None` once the log was read to the end.
     scan: Option<Scan<'a>>,
     followers: Followers,
@@ -85,20 +85,11 @@ struct Cursor<'a> {
 impl Log {
     /// The jobs that beanstalkd has after a restart.
     pub(crate) fn jobs<'a>(&'a self, survey: &'a Survey, has_bodies: bool) -> Jobs<'a> {
-        self.jobs_in_parts(survey, has_bodies, FOLLOWED_MAX)
-    }
-
-    pub(super) fn jobs_in_parts<'a>(
-        &'a self,
-        survey: &'a Survey,
-        has_bodies: bool,
-        followed_max: usize,
-    ) -> Jobs<'a> {
         Jobs {
             survey,
             log: self,
             has_bodies,
-            followed_max,
+            followed_max: FOLLOWED_MAX,
             scan: Some(Scan::new(self)),
             followers: Followers::default(),
             found: Vec::new().into_iter(),

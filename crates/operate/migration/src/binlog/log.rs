@@ -8,6 +8,7 @@ use beanpole_system::disk::{Disk, DiskLock, RealDisk, share_posix_lock};
 
 use super::error::LogError;
 use super::layout::{LAYOUTS, Layout};
+use super::progress::Progress;
 use super::record::Record;
 use super::window::Window;
 
@@ -20,13 +21,10 @@ pub(super) const VERSION_BYTES: u64 = 4;
 /// How much is searched for zeros at once, bytes.
 const ZEROS_BYTES: u64 = 1 << 16;
 
-/// Told how many bytes of how many have been read.
-pub(crate) type Progress = Box<dyn Fn(u64, u64)>;
-
 /// The log of a beanstalkd that does not run. None can start in the directory until this is dropped.
 pub(crate) struct Log {
     pub(super) files: Vec<LogFile>,
-    pub(super) progress: Progress,
+    pub(crate) progress: Progress,
     _lock: Option<Box<dyn DiskLock>>,
 }
 
@@ -58,7 +56,7 @@ impl Log {
     /// # Errors
     ///
     /// [`LogError`].
-    pub(crate) fn open(dir: &Path, progress: Progress) -> Result<Self, LogError> {
+    pub(crate) fn open(dir: &Path) -> Result<Self, LogError> {
         let names = RealDisk.list(dir).map_err(LogError::io("list", dir))?;
         let mut numbers: Vec<u32> = names.iter().filter_map(|name| number(name)).collect();
         numbers.sort_unstable();
@@ -75,7 +73,7 @@ impl Log {
             }
             files.push(file);
         }
-        Ok(Self { files, progress, _lock: lock })
+        Ok(Self { files, progress: Progress::new(), _lock: lock })
     }
 
     /// The lengths of all files, bytes.

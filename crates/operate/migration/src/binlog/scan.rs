@@ -142,7 +142,7 @@ impl OpenFile<'_> {
     fn tell(&mut self, log: &Log) {
         if self.offset - self.told >= WINDOW_BYTES as u64 {
             self.told = self.offset;
-            (log.progress)(self.file.start + self.offset, log.bytes());
+            log.progress.tell(self.file.start + self.offset, log.bytes());
         }
     }
 }

@@ -8,7 +8,7 @@ use super::log::Log;
 use super::remaining::Survey;
 
 /// So many jobs are sorted at a time. If there are more, the log is read again for the others.
-const SORTED_MAX: usize = 1 << 21;
+pub(crate) const SORTED_MAX: usize = 1 << 21;
 
 struct Sorted<'a, K, F> {
     log: &'a Log,
@@ -24,15 +24,8 @@ struct Sorted<'a, K, F> {
 
 impl Log {
     /// The same jobs as [`Self::jobs`], with their bodies, in order of `key`. That gets each job without its body.
+    /// `sorted_max` is [`SORTED_MAX`], except in tests.
     pub(crate) fn sorted_jobs<'a, K: Ord + Copy + 'a>(
-        &'a self,
-        survey: &'a Survey,
-        key: impl Fn(&Job) -> K + 'a,
-    ) -> impl Iterator<Item = Result<Job, LogError>> + 'a {
-        self.sorted_in_parts(survey, key, SORTED_MAX)
-    }
-
-    pub(super) fn sorted_in_parts<'a, K: Ord + Copy + 'a>(
         &'a self,
         survey: &'a Survey,
         key: impl Fn(&Job) -> K + 'a,

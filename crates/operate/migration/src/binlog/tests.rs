@@ -25,13 +25,15 @@ fn directory(files: &[Vec<u8>]) -> TempDir {
 }
 
 fn read_in_parts(dir: &TempDir, followed_max: usize) -> (Survey, Vec<Job>) {
-    let log = Log::open(dir.path(), Box::new(|_, _| ())).unwrap();
+    let log = Log::open(dir.path()).unwrap();
     let survey = log.survey().unwrap();
-    let jobs: Result<Vec<Job>, LogError> = log.jobs_in_parts(&survey, true, followed_max).collect();
+    let mut jobs = log.jobs(&survey, true);
+    jobs.followed_max = followed_max;
+    let jobs: Result<Vec<Job>, LogError> = jobs.collect();
     let mut jobs = jobs.unwrap();
     assert_eq!(survey.jobs(), jobs.len() as u64);
     jobs.sort_by_key(|job| job.facts.id);
-    let sorted = log.sorted_in_parts(&survey, |job| u64::MAX - job.facts.id, followed_max);
+    let sorted = log.sorted_jobs(&survey, |job| u64::MAX - job.facts.id, followed_max);
     assert!(sorted.map(Result::unwrap).eq(jobs.iter().rev().cloned()));
     (survey, jobs)
 }
@@ -189,6 +191,6 @@ fn missing_and_unknown_files_are_damage_and_unused_ones_are_not() {
 fn a_directory_without_a_log_is_refused() {
     let dir = directory(&[]);
     fs::write(dir.path().join("binlog.01"), b"").unwrap();
-    let refused = Log::open(dir.path(), Box::new(|_, _| ()));
+    let refused = Log::open(dir.path());
     assert!(matches!(refused, Err(LogError::NoLog(_))));
 }

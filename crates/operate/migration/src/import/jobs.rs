@@ -2,13 +2,14 @@
 
 use crate::binlog::{Facts, Job, State};
 use beanpole_queue::{FoundingJob, FoundingPlace, JobId, LogicalTime};
-use beanpole_system::clock::Clock;
+use beanpole_system::clock::{Clock, SystemClock};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// The seconds that are left of a job's delay, rounded up.
-pub(super) fn delay_of(job: &Job, clock: &dyn Clock) -> u32 {
-    let left = job.facts.deadline.saturating_sub(clock.wall_nanos()).div_ceil(NANOS_PER_SECOND);
+pub(super) fn delay_of(job: &Job) -> u32 {
+    let now = SystemClock::new(None).wall_nanos();
+    let left = job.facts.deadline.saturating_sub(now).div_ceil(NANOS_PER_SECOND);
     if job.facts.state == State::Delayed { u32::try_from(left).unwrap_or(u32::MAX) } else { 0 }
 }
 

@@ -7,7 +7,6 @@
 
 mod error;
 mod jobs;
-mod progress;
 mod skipped;
 mod staged;
 mod summary;
@@ -17,6 +16,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use serde_json::Value;
+
 use crate::binlog::{Log, Survey};
 use beanpole_admin::AtMember;
 use beanpole_coordination::clock::Anchor;
@@ -25,11 +26,10 @@ use beanpole_queue::{
     FoundingNumbers, JobId, LogicalTime, Record, founding_records, import_records,
 };
 use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::disk::RealDisk;
 use beanpole_wal::founding::Founding;
 
 pub use self::error::ImportError;
-use self::progress::Progress;
 use self::summary::Summary;
 use crate::transfer::{Control, Report, Target, TransferError};
 use beanpole_admin::plain::ClientPorts;
@@ -67,17 +67,15 @@ impl Order<'_> {
     /// repeated.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ImportError> {
         let Self { from, data_dir, is_dry_run, skips_damaged, is_json, .. } = *self;
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
-        let progress = Progress::new(Arc::clone(&clock));
-        let log = Log::open(from, progress.report())?;
+        let log = Log::open(from)?;
         let target = data_dir.filter(|_| !is_dry_run);
-        let target = target.map(|dir| Founding::begin(Arc::clone(&disk), dir)).transpose()?;
-        progress.begin("checking the binlog");
+        let target = target.map(|dir| Founding::begin(Arc::new(RealDisk), dir)).transpose()?;
+        log.progress.begin("checking the binlog");
         let survey = log.survey()?;
-        progress.begin("counting jobs");
+        log.progress.begin("counting jobs");
         let summary = Summary::of(&log, &survey, self.job_size_max)?;
-        progress.end();
+        log.progress.end();
         match (is_json, is_dry_run) {
             (false, _) => write!(out, "{}", summary.text(&log, &survey, clock.wall_nanos())),
             (true, true) => writeln!(out, "{}", summary.json(&survey, None)),
@@ -92,15 +90,15 @@ impl Order<'_> {
                 return Err(ImportError::Damaged(survey.damage.len()));
             }
             let dir = target.as_ref().map_or(Path::new("."), Founding::path);
-            skipped::keep(disk.as_ref(), dir, &survey.damage)?;
+            skipped::keep(dir, &survey.damage)?;
         }
         let Some(target) = target else {
-            return self.send((&log, &survey, &summary), &clock, out);
+            return self.send((&log, &survey, &summary), out);
         };
-        progress.begin("importing");
+        log.progress.begin("importing");
         let dir = target.path().display().to_string();
         write_store(target, &clock, &log, &survey, &summary)?;
-        progress.end();
+        log.progress.end();
         let text = format!(
             "imported into {dir}. Start a server, or create a cluster, with that data directory.\n\
              The original beanstalkd must not start again, even after a reboot, or it would deliver the same jobs."
@@ -112,7 +110,6 @@ impl Order<'_> {
     fn send(
         &self,
         binlog @ (_, survey, summary): (&Log, &Survey, &Summary),
-        clock: &Arc<dyn Clock>,
         out: &mut dyn Write,
     ) -> Result<(), ImportError> {
         let (ports, member) =
@@ -125,14 +122,8 @@ impl Order<'_> {
             writeln!(out, "{new_ids}\n{NO_RESTART}").map_err(ImportError::Print)?;
         }
         let (source, mut report) = (self.from.display().to_string(), Report::new("imported"));
-        let earlier = staged::import(
-            &target,
-            binlog,
-            &source,
-            self.allows_duplicates,
-            clock.as_ref(),
-            &mut report,
-        )?;
+        let earlier =
+            staged::import(&target, binlog, &source, self.allows_duplicates, &mut report)?;
         let mut result = summary.json(survey, Some(report.total()));
         let table = report.summary(&summary.counts(), ports, &mut result);
         let text = format!("{table}put {} jobs; {earlier} were already imported", report.total());
@@ -144,12 +135,7 @@ impl Order<'_> {
         }
     }
 
-    fn print(
-        &self,
-        out: &mut dyn Write,
-        result: &serde_json::Value,
-        text: &str,
-    ) -> Result<(), ImportError> {
+    fn print(&self, out: &mut dyn Write, result: &Value, text: &str) -> Result<(), ImportError> {
         if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
             .map_err(ImportError::Print)
     }

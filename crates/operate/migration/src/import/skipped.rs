@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use crate::binlog::Span;
-use beanpole_system::disk::{Disk, open_to_read, remove_if_there};
+use beanpole_system::disk::{Disk, RealDisk, open_to_read, remove_if_there};
 
 use super::ImportError;
 
@@ -14,14 +14,14 @@ const NAME: &str = "skipped";
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// Writes the damaged parts to a file in `dir`, each after a line that says where it was.
-pub(super) fn keep(disk: &dyn Disk, dir: &Path, damage: &[Span]) -> Result<(), ImportError> {
+pub(super) fn keep(dir: &Path, damage: &[Span]) -> Result<(), ImportError> {
     let path = dir.join(NAME);
-    copy(disk, &path, damage).map_err(|source| ImportError::Keep { path, source })
+    copy(&path, damage).map_err(|source| ImportError::Keep { path, source })
 }
 
-fn copy(disk: &dyn Disk, path: &Path, damage: &[Span]) -> io::Result<()> {
-    remove_if_there(disk, path)?;
-    let (kept, mut end) = (disk.create(path)?, 0);
+fn copy(path: &Path, damage: &[Span]) -> io::Result<()> {
+    remove_if_there(&RealDisk, path)?;
+    let (kept, mut end) = (RealDisk.create(path)?, 0);
     let mut append = |bytes: &[u8]| {
         kept.write_all_at(bytes, end)?;
         end += bytes.len() as u64;

@@ -10,12 +10,11 @@ use roaring::RoaringTreemap;
 use super::error::ImportError;
 use super::jobs::delay_of;
 use super::summary::Summary;
-use crate::binlog::{Job, Log, State, Survey};
+use crate::binlog::{Job, Log, SORTED_MAX, State, Survey};
 use crate::transfer::unconfirmed::{self, fingerprint, hash_of};
 use crate::transfer::{self, BATCH_BYTES_MAX, Report, Target, Transfer, TransferError, listed};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
-use beanpole_system::clock::Clock;
 
 /// Imports the jobs that are not there yet. Returns the number of those that were.
 pub(super) fn import(
@@ -23,7 +22,6 @@ pub(super) fn import(
     (log, survey, summary): (&Log, &Survey, &Summary),
     source: &str,
     allows_duplicates: bool,
-    clock: &dyn Clock,
     report: &mut Report,
 ) -> Result<u64, ImportError> {
     let (name, sample) = (summary.transfer_name(), summary.sample());
@@ -34,10 +32,9 @@ pub(super) fn import(
     let mut transfer = target.open(&name, source, "", &sample)?;
     transfer.discard_all()?;
     let mut earlier = RoaringTreemap::new();
-    transfer
-        .done
-        .iter()
-        .for_each(|(first, end)| _ = earlier.insert_range(*first..survey.jobs().min(*end)));
+    for (first, end) in &transfer.done {
+        earlier.insert_range(*first..survey.jobs().min(*end));
+    }
     if earlier.len() == survey.jobs() {
         return Ok(earlier.len());
     }
@@ -49,9 +46,9 @@ pub(super) fn import(
         State::Buried => (tubes.get(&job.tube).copied().unwrap_or_default(), true, job.order),
         _ => (tubes.get(&job.tube).copied().unwrap_or_default(), false, job.facts.id),
     };
-    let mut importer = Importer { transfer, clock, report, full: None };
+    let mut importer = Importer { transfer, report, full: None };
     let (mut batch, mut bytes) = (Vec::new(), 0);
-    for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
+    for (number, job) in (0..).zip(log.sorted_jobs(survey, key, SORTED_MAX)) {
         let job = job?;
         if earlier.contains(number) || importer.full.as_ref() == Some(&job.tube) {
             continue;
@@ -108,7 +105,6 @@ fn fingerprint_of(job: &Job) -> u64 {
 
 struct Importer<'a> {
     transfer: Transfer<'a>,
-    clock: &'a dyn Clock,
     report: &'a mut Report,
     /// The last tube that had no room. Its other jobs must not overtake the refused one.
     full: Option<TubeName>,
@@ -116,9 +112,8 @@ struct Importer<'a> {
 
 impl Importer<'_> {
     fn send(&mut self, batch: &[(u64, Job)]) -> Result<(), TransferError> {
-        let refused = self
-            .transfer
-            .stage(batch.iter().map(|(number, job)| self.described(*number, job)).collect())?;
+        let jobs = batch.iter().map(|(number, job)| described(*number, job));
+        let refused = self.transfer.stage(jobs.collect())?;
         let mut staged = Vec::new();
         for (number, job) in batch {
             let Some(why) = refused.get(number) else {
@@ -136,19 +131,19 @@ impl Importer<'_> {
         }
         Ok(())
     }
+}
 
-    fn described(&self, number: u64, job: &Job) -> StagingJob {
-        StagingJob {
-            id: number,
-            tube: job.tube.to_string(),
-            priority: job.facts.priority,
-            ttr: job.facts.ttr,
-            delay: delay_of(job, self.clock),
-            is_buried: job.facts.state == State::Buried,
-            bytes: job.body_bytes,
-            body: JobBody(job.body.to_vec()),
-            ..StagingJob::default()
-        }
+fn described(number: u64, job: &Job) -> StagingJob {
+    StagingJob {
+        id: number,
+        tube: job.tube.to_string(),
+        priority: job.facts.priority,
+        ttr: job.facts.ttr,
+        delay: delay_of(job),
+        is_buried: job.facts.state == State::Buried,
+        bytes: job.body_bytes,
+        body: JobBody(job.body.to_vec()),
+        ..StagingJob::default()
     }
 }
 

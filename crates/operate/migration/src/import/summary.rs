@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::ImportError;
 use crate::transfer::{self, Counts};
-use beanpole_admin::table::{aligned, span};
+use beanpole_admin::table::{headed, span};
 
 /// So many damaged places are printed. `--skip-damaged` keeps all of them.
 const PLACES_MAX: usize = 20;
@@ -114,20 +114,19 @@ impl Summary {
 
     /// For people. `now` is the time since 1970, nanoseconds.
     pub(super) fn text(&self, log: &Log, survey: &Survey, now: u64) -> String {
-        let headings = ["TUBE", "READY", "DELAYED", "BURIED", "OLDEST"].map(str::to_owned);
+        let headings = ["TUBE", "READY", "DELAYED", "BURIED", "OLDEST"];
         let row = |(name, tally): (&TubeName, &Tally)| {
             let age = now.saturating_sub(tally.oldest.unwrap_or(now)) / 1_000_000_000;
             let [ready, delayed, buried] =
                 [tally.ready, tally.delayed, tally.buried].map(|count| count.to_string());
             [name.to_string(), ready, delayed, buried, span(age).replace(' ', "")]
         };
-        let rows: Vec<_> = std::iter::once(headings).chain(self.tubes.iter().map(row)).collect();
         let mut text = format!(
             "binlog files {}, bytes {}, records {}\n{}\njobs {}, tubes {}, next id {}\n",
             log.file_count(),
             log.bytes(),
             survey.records,
-            aligned(&rows),
+            headed(headings, self.tubes.iter().map(row)),
             survey.jobs(),
             self.tubes.len(),
             survey.greatest_id + 1

@@ -3,8 +3,10 @@
 use std::io;
 
 use crate::transfer::TransferError;
-use crate::transfer::unconfirmed::{INTERRUPTED_MOVE, INTERRUPTED_MOVE_ADVICE};
 use beanpole_protocol::CommandName;
+
+/// The reply of a target's client port that stops a transfer by puts.
+const INTERRUPTED_MOVE: &str = "`staged-move: interrupted`";
 
 /// Why a move has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +45,8 @@ pub enum MoveError {
     },
     /// The target at this address has the staged jobs of an interrupted move, which puts could bring again.
     #[error(
-        "{0} answers {INTERRUPTED_MOVE} to `stats-tube`, so the remaining jobs were not moved. {INTERRUPTED_MOVE_ADVICE}, \
+        "{0} answers {INTERRUPTED_MOVE} to `stats-tube`, so the remaining jobs were not moved. An interrupted move has \
+         staged jobs there, which could arrive twice. Finish the move that `beanpole cluster status` names at the target, \
          then repeat the command"
     )]
     InterruptedMove(String),

@@ -17,11 +17,11 @@ mod staged;
 mod without_source;
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::backoff::Backoff;
@@ -29,17 +29,17 @@ use self::ends::Ends;
 pub use self::error::MoveError;
 use self::imported::Imports;
 use self::oversized::SizeCheck;
+use self::reserving::Mover;
 use self::server::Server;
 use self::source::{Census, PAUSE_SECONDS};
 use self::staged::Staged;
 pub use self::without_source::finish_without_source;
-use crate::transfer::{
-    Control, Patience, Report, Routes, Target, TransferError, announce_at_least_once, warn,
-};
+use crate::transfer::{Control, Patience, Report, Routes, Target, TransferError, warn};
 use beanpole_admin::AtMember;
 use beanpole_admin::plain::ClientPorts;
 use beanpole_protocol::TubeName;
 use beanpole_system::clock::since_boot;
+use beanpole_system::progress::say;
 
 /// For a move by puts. The target remembers their keys for ten minutes, but a worker at the source knows nothing of them.
 const HOW_TO_REPEAT: &str = "If it fails, keep workers away from the source, and repeat it within ten minutes, with the same --to.";
@@ -87,7 +87,7 @@ impl Order<'_> {
         let control = &control;
         let mut ends = Ends::connect(&self.from, &self.to, &control.watchdog)?;
         if self.follows {
-            control.watchdog.start().map_err(MoveError::Print)?;
+            control.watchdog.start()?;
         }
         let target = Target::find(self.member, control)?;
         target.iter().try_for_each(|target| ends.require_other_cluster(target))?;
@@ -95,21 +95,18 @@ impl Order<'_> {
             target.as_ref().ok_or(MoveError::NoAdministrator)?.transfer_named(name)?;
         }
         if target.is_none() {
-            announce_at_least_once(self.member.is_some(), HOW_TO_REPEAT, self.is_json, out)
-                .map_err(MoveError::Print)?;
+            self.announce_at_least_once(out)?;
         }
         if !self.is_json {
             let raises_ids = target.as_ref().map_or(Ok(false), Target::raises_ids)?;
-            writeln!(out, "{}", Report::new_ids(raises_ids)).map_err(MoveError::Print)?;
+            writeln!(out, "{}", Report::new_ids(raises_ids))?;
         }
         ends.from.warn_of_unknown_tubes(self.tubes)?;
         if self.is_dry_run {
             return self.rehearse(&mut ends, target.as_ref(), out);
         }
-        let staged = target
-            .as_ref()
-            .map(|target| Staged::open(target, &ends.from, self.tubes, control))
-            .transpose()?;
+        let open = |target| Staged::open(target, &ends.from, self.tubes, control);
+        let staged = target.as_ref().map(open).transpose()?;
         let mut run = Run {
             order: self,
             control,
@@ -125,6 +122,25 @@ impl Order<'_> {
         // A script may stop the source next.
         let is_incomplete = left > 0 && !self.follows && !control.is_stopped();
         if is_incomplete { Err(MoveError::Left(left)) } else { Ok(()) }
+    }
+
+    /// Says that the target cannot stage jobs, and how to repeat the command. With JSON, `out` is only for the result.
+    fn announce_at_least_once(&self, out: &mut dyn Write) -> io::Result<()> {
+        let remedy = match self.member {
+            Some(_) => "you need the permission admin at the target",
+            None => {
+                "run it on a member of the target or with an administrator's profile, and leave out the target's address"
+            }
+        };
+        let text = format!(
+            "This transfer is at least once: if it is killed or loses a connection, up to 256 jobs may arrive twice or become \
+             ready early. For exactly once, {remedy}.\n{HOW_TO_REPEAT}\n"
+        );
+        if self.is_json {
+            say(&text);
+            return Ok(());
+        }
+        out.write_all(text.as_bytes())
     }
 
     /// Counts the jobs that the target would accept, and finds those that are too big for it.
@@ -157,17 +173,11 @@ impl Order<'_> {
             "Would be moved: {jobs}. Not moved, because workers have reserved them: {reserved}.\n{}",
             sizes.text()
         );
-        self.print(out, &result, &text)
+        Ok(self.print(out, &result, &text)?)
     }
 
-    fn print(
-        &self,
-        out: &mut dyn Write,
-        result: &serde_json::Value,
-        text: &str,
-    ) -> Result<(), MoveError> {
+    fn print(&self, out: &mut dyn Write, result: &Value, text: &str) -> io::Result<()> {
         if self.is_json { writeln!(out, "{result}") } else { write!(out, "{text}") }
-            .map_err(MoveError::Print)
     }
 }
 
@@ -199,7 +209,7 @@ impl Run<'_> {
             }
             match (outcome, &mut self.staged) {
                 (Err(MoveError::Transfer(TransferError::Fenced)), Some(staged)) => {
-                    staged.reopen_after_restore(&self.ends.from, self.order.tubes)?;
+                    staged.reopen_after_restore(&self.ends.from)?;
                     // The fence may hide a failure that has left replies unread.
                     self.outage = Some(Patience::new(self.control));
                 }
@@ -255,19 +265,16 @@ impl Run<'_> {
             self;
         let Ends { from, to, .. } = ends;
         match staged {
-            Some(staged) => staged.resume(
-                (from, report),
-                order.tubes,
-                order.resumes,
-                order.allows_duplicates,
-            )?,
+            Some(staged) => {
+                staged.resume((from, report), order.resumes, order.allows_duplicates)?
+            }
             None => to.declare_mover().and_then(|()| to.require_no_interrupted_move())?,
         }
         let (mut idle_passes, mut backoff) = (0, IDLE_BACKOFF);
         loop {
             if let Some(staged) = staged {
-                staged.review_transfers((from, report), order.tubes)?;
-                staged.settle_leftovers((from, report), order.tubes)?;
+                staged.review_transfers((from, report))?;
+                staged.settle_leftovers((from, report))?;
             }
             if control.is_stopped() {
                 return Ok(());
@@ -279,10 +286,11 @@ impl Run<'_> {
             report.expect(counts.values().sum());
             let (may_find_more, busy) = match staged {
                 Some(staged) => (staged.pass(from, report, &counts)?, None),
-                None => (
-                    false,
-                    reserving::pass((from, to), report, &counts, control, has_broken_batch)?,
-                ),
+                None => {
+                    let mut mover = Mover { from, to, control, has_broken_batch, busy: None };
+                    mover.pass(report, &counts)?;
+                    (false, mover.busy)
+                }
             };
             (*outage, *has_broken_batch) = (None, false);
             if report.total() > before {

@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
-
 use super::error::MoveError;
 use super::probe;
-use crate::transfer::unconfirmed::{LOOK_PAUSE, LOOKS_MAX, StagedMove};
 use crate::transfer::{State, Watchdog};
-use beanpole_admin::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
+use beanpole_admin::plain::{ClientPorts, Connection, DamagedJob, Fields, reply_line, tube_names};
 use beanpole_protocol::{Command, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
+
+/// A transfer by puts looks at a running move this often. Together, the pauses exceed the time after which a move that has
+/// just died counts as interrupted.
+const LOOKS_MAX: u32 = 16;
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 /// A connection that asks.
 pub(super) struct Server {
@@ -137,12 +139,12 @@ impl Server {
     pub(super) fn require_no_interrupted_move(&mut self) -> Result<(), MoveError> {
         let command = Command::StatsTube(probe::marker());
         for _ in 0..LOOKS_MAX {
-            match self.permitted_fields(&command)?.as_ref().and_then(StagedMove::read) {
-                None => break,
-                Some(StagedMove::Running) => std::thread::sleep(LOOK_PAUSE),
-                Some(StagedMove::Interrupted) => {
+            match self.permitted_field(&command, "staged-move")?.as_deref() {
+                Some("running") => std::thread::sleep(LOOK_PAUSE),
+                Some("interrupted") => {
                     return Err(MoveError::InterruptedMove(self.ports.name.clone()));
                 }
+                _ => break,
             }
         }
         Ok(())
@@ -159,12 +161,9 @@ impl Server {
     /// Fails unless a job of the tube in use can be reserved now, which burying needs.
     pub(super) fn require_reservation(&mut self, tube: &TubeName) -> Result<(), MoveError> {
         // Without the permission `work`, the probe could not be deleted.
-        if !self.may_watch(tube)? {
-            return Err(self.refused_in(
-                tube,
-                &Command::Watch(tube.clone()),
-                &Reply::UnknownCommand,
-            ));
+        let watching = [Command::Watch(tube.clone()), Command::Ignore(tube.clone())];
+        if self.ask_all(&watching)?[0] == Reply::UnknownCommand {
+            return Err(self.refused_in(tube, &watching[0], &Reply::UnknownCommand));
         }
         let id = match self.ask(&probe::job())? {
             Reply::Inserted(id) => id,
@@ -181,12 +180,6 @@ impl Server {
                 Err(self.refused_with(&probe::leftover(tube, id), &commands[1], &replies[1]))
             }
         }
-    }
-
-    fn may_watch(&mut self, tube: &TubeName) -> Result<bool, MoveError> {
-        let replies =
-            self.ask_all(&[Command::Watch(tube.clone()), Command::Ignore(tube.clone())])?;
-        Ok(replies[0] != Reply::UnknownCommand)
     }
 
     /// Sends `reserve-job`. Returns its reply between the job's statistics from before and after it.
@@ -230,7 +223,7 @@ impl Server {
 
     /// Asks for a mapping, which is empty if its job or tube is gone.
     pub(super) fn fields(&mut self, command: &Command) -> Result<Fields, MoveError> {
-        self.text(command).map(|yaml| Fields::read(&yaml))
+        Ok(self.all_fields(std::slice::from_ref(command))?.remove(0))
     }
 
     /// Like [`Self::fields`], but `None` without the permission for `command`.
@@ -267,19 +260,14 @@ impl Server {
 
     /// All tubes.
     pub(super) fn tubes(&mut self) -> Result<Vec<TubeName>, MoveError> {
-        let yaml = self.text(&Command::ListTubes)?;
-        Ok(tube_names(&yaml))
+        let reply = self.ask(&Command::ListTubes)?;
+        Ok(tube_names(&self.yaml(&Command::ListTubes, reply)?))
     }
 
     /// The error for a reply that ends the work.
     pub(super) fn refused(&self, command: &Command, reply: &Reply) -> MoveError {
-        let mut line = BytesMut::new();
-        reply.encode_line(&mut line);
-        MoveError::Refused {
-            address: self.ports.name.clone(),
-            command: command.name(),
-            reply: String::from_utf8_lossy(line.trim_ascii_end()).into_owned(),
-        }
+        let address = self.ports.name.clone();
+        MoveError::Refused { address, command: command.name(), reply: reply_line(reply) }
     }
 
     /// Like [`Self::refused`], and names the tube.
@@ -293,16 +281,12 @@ impl Server {
     }
 
     fn refused_with(&self, detail: &str, command: &Command, reply: &Reply) -> MoveError {
-        let mut error = self.refused(command, reply);
-        if let MoveError::Refused { reply, .. } = &mut error {
-            *reply = format!("{reply} ({detail})");
+        let (address, reply) = (self.ports.name.clone(), reply_line(reply));
+        MoveError::Refused {
+            address,
+            command: command.name(),
+            reply: format!("{reply} ({detail})"),
         }
-        error
-    }
-
-    fn text(&mut self, command: &Command) -> Result<String, MoveError> {
-        let reply = self.ask(command)?;
-        self.yaml(command, reply)
     }
 
     fn yaml(&self, command: &Command, reply: Reply) -> Result<String, MoveError> {

@@ -12,8 +12,6 @@ mod watchdog;
 pub use self::error::TransferError;
 pub use self::patience::Routes;
 pub(crate) use self::patience::{Control, Patience};
-pub(crate) use self::report::{
-    Counts, REMINDER_INTERVAL, Report, State, announce_at_least_once, listed, warn,
-};
+pub(crate) use self::report::{Counts, REMINDER_INTERVAL, Report, State, listed, warn};
 pub(crate) use self::target::{BATCH_BYTES_MAX, Target, Transfer};
 pub(crate) use self::watchdog::Watchdog;

@@ -1,7 +1,7 @@
 //! Tells the operator how far a transfer is, which jobs need attention, and what both ends have afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IsTerminal, Write, stderr};
+use std::io::{IsTerminal, stderr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use roaring::RoaringTreemap;
 use serde_json::{Value, json};
 
 use beanpole_admin::plain::{ClientPorts, Connection, Fields};
-use beanpole_admin::table::aligned;
+use beanpole_admin::table::headed;
 use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::{SystemClock, since_boot};
@@ -51,15 +51,6 @@ pub(crate) struct Report {
     /// The tubes whose remaining jobs were reported recently, with the boot time of that.
     blocked: BTreeMap<TubeName, Duration>,
     may_run_twice: Vec<u64>,
-}
-
-/// One line of the summary.
-struct Row<'a> {
-    tube: &'a TubeName,
-    state: State,
-    arrived: u64,
-    at_source: u64,
-    at_target: Option<u64>,
 }
 
 impl State {
@@ -255,50 +246,28 @@ impl Report {
         let lines: BTreeSet<_> = self.arrived.keys().chain(at_source.keys()).collect();
         let lines = Vec::from_iter(lines);
         let mut at_target = counts_at(target, &lines).into_iter();
-        let rows = lines.iter().map(|line| {
+        let (mut rows, mut objects) = (Vec::new(), Vec::new());
+        for line in lines {
+            let (tube, state, at_target) =
+                (line.0.as_str(), line.1.name(), at_target.next().flatten());
             let [arrived, at_source] =
                 [&self.arrived, at_source].map(|counts| counts.get(line).copied().unwrap_or(0));
-            Row {
-                tube: &line.0,
-                state: line.1,
-                arrived,
-                at_source,
-                at_target: at_target.next().flatten(),
-            }
-        });
-        let rows = Vec::from_iter(rows);
-        result["summary"] = rows.iter().map(Row::json).collect();
+            objects.push(json!({"tube": tube, "state": state, "arrived": arrived, "at_source": at_source, "at_target": at_target}));
+            let at_target = at_target.map_or_else(|| "-".to_owned(), |jobs| jobs.to_string());
+            let [arrived, at_source] = [arrived, at_source].map(|jobs| jobs.to_string());
+            rows.push([tube.to_owned(), state.to_owned(), arrived, at_source, at_target]);
+        }
+        result["summary"] = objects.into();
         result["refused"] = self.refused.iter().take(LISTED_IDS_MAX).collect();
         result["may_run_twice"] = self.may_run_twice.clone().into();
-        let headings = ["TUBE", "STATE", &self.verb.to_uppercase(), "AT SOURCE", "AT TARGET"]
-            .map(str::to_owned);
-        let table: Vec<_> = std::iter::once(headings).chain(rows.iter().map(Row::cells)).collect();
-        if rows.is_empty() { String::new() } else { aligned(&table) + "\n" }
+        let headings = ["TUBE", "STATE", &self.verb.to_uppercase(), "AT SOURCE", "AT TARGET"];
+        if rows.is_empty() { String::new() } else { headed(headings, rows) + "\n" }
     }
 }
 
 impl Drop for Report {
     fn drop(&mut self) {
         self.progress.end();
-    }
-}
-
-impl Row<'_> {
-    fn cells(&self) -> [String; 5] {
-        let Self { tube, state, arrived, at_source, at_target } = self;
-        let at_target = at_target.map_or_else(|| "-".to_owned(), |jobs| jobs.to_string());
-        [
-            tube.to_string(),
-            state.name().to_owned(),
-            arrived.to_string(),
-            at_source.to_string(),
-            at_target,
-        ]
-    }
-
-    fn json(&self) -> Value {
-        let Self { tube, state, arrived, at_source, at_target } = self;
-        json!({"tube": tube.as_str(), "state": state.name(), "arrived": arrived, "at_source": at_source, "at_target": at_target})
     }
 }
 
@@ -318,30 +287,6 @@ fn some_of(tubes: &[String]) -> String {
         (named, []) => named.join(", "),
         (named, others) => format!("{} and {} more", named.join(", "), others.len()),
     }
-}
-
-/// Says that the target cannot stage jobs, and how to repeat the command. With JSON, `out` is only for the result.
-pub(crate) fn announce_at_least_once(
-    has_member: bool,
-    how_to_repeat: &str,
-    is_json: bool,
-    out: &mut dyn Write,
-) -> io::Result<()> {
-    let remedy = match has_member {
-        true => "you need the permission admin at the target",
-        false => {
-            "run it on a member of the target or with an administrator's profile, and leave out the target's address"
-        }
-    };
-    let text = format!(
-        "This transfer is at least once: if it is killed or loses a connection, up to 256 jobs may arrive twice or become \
-         ready early. For exactly once, {remedy}.\n{how_to_repeat}\n"
-    );
-    if is_json {
-        say(&text);
-        return Ok(());
-    }
-    out.write_all(text.as_bytes())
 }
 
 fn progress_line(verb: &str, done: u64, left: u64, per_job: Duration) -> String {

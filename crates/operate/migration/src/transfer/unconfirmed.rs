@@ -5,45 +5,16 @@
 //! empty transfer whose progress consists of their fingerprints.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
 use super::error::TransferError;
 use super::target::Target;
-use beanpole_admin::plain::Fields;
 use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob};
 use beanpole_system::random;
 
 /// The sample by which receipts are found. No binlog shares it, because no job has the id 0.
 const RECEIPT_SAMPLE: [u64; 4] = [0; 4];
-
-/// The reply of a target's client port that stops a transfer by puts, and what to do about it.
-pub(crate) const INTERRUPTED_MOVE: &str = "`staged-move: interrupted`";
-pub(crate) const INTERRUPTED_MOVE_ADVICE: &str = "An interrupted move has staged jobs there, which could arrive twice. \
-     Finish the move that `beanpole cluster status` names at the target";
-
-/// A transfer by puts looks at a running move this often. Together, the pauses exceed the time after which a move that has
-/// just died counts as interrupted.
-pub(crate) const LOOKS_MAX: u32 = 16;
-pub(crate) const LOOK_PAUSE: Duration = Duration::from_millis(250);
-
-/// What a target's client port reveals about the moves that have staged jobs.
-pub(crate) enum StagedMove {
-    Running,
-    Interrupted,
-}
-
-impl StagedMove {
-    /// Reads the statistics of the movers' tube. `None` if there is no such move, or the server is a beanstalkd.
-    pub(crate) fn read(marker: &Fields) -> Option<Self> {
-        match marker.text("staged-move") {
-            "running" => Some(Self::Running),
-            "interrupted" => Some(Self::Interrupted),
-            _ => None,
-        }
-    }
-}
 
 /// The hash of a body in a [`StagingJob`].
 pub(crate) fn hash_of(body: &[u8]) -> u64 {

@@ -13,7 +13,7 @@ use super::server::Server;
 use super::source::{ATTEMPTS_MAX, Source};
 use crate::transfer::{Control, Counts, Report, State};
 use beanpole_protocol::{Command, Reply, TubeName};
-use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::clock::since_boot;
 
 /// The most jobs that are under way at once. The target syncs them together.
 const JOBS_MAX: usize = 256;
@@ -24,45 +24,40 @@ const JOB_BYTES_MAX: usize = 1 << 20;
 /// Jobs are taken for at most this part of the shortest TTR among them.
 const TTR_PART: u32 = 4;
 
-/// Moves the jobs of the tubes and states in `counts`. Returns the refusal if workers have exhausted a `max_reserved`. Sets
-/// `has_broken_batch` if it fails with jobs in transit.
-pub(super) fn pass(
-    (from, to): (&mut Source, &mut Server),
-    report: &mut Report,
-    counts: &Counts,
-    control: &Control<'_>,
-    has_broken_batch: &mut bool,
-) -> Result<Option<MoveError>, MoveError> {
-    // Before any job is reserved, because workers count that as an attempt.
-    if !counts.is_empty() {
-        to.require_not_draining()?;
-    }
-    let mut mover = Mover { from, to, busy: None, control, has_broken_batch };
-    for ((tube, state), count) in counts.iter().take_while(|_| !control.is_stopped()) {
-        mover.from.select(tube, *state)?;
-        mover.to.use_tube(tube)?;
-        let end = report.total() + count;
-        while report.total() < end
-            && let moved @ 1.. = mover.move_batch(tube, *state, report)?
-        {
-            report.arrived(tube, *state, moved as u64);
-        }
-        if let Some(refusal) = mover.busy.take_if(|_| control.follows) {
-            report.withheld(tube, &refusal.without_advice());
-        }
-    }
-    Ok(mover.busy)
-}
-
-struct Mover<'a> {
-    from: &'a mut Source,
-    to: &'a mut Server,
-    busy: Option<MoveError>,
-    control: &'a Control<'a>,
-    has_broken_batch: &'a mut bool,
+/// One pass of a move by puts.
+pub(super) struct Mover<'a> {
+    pub(super) from: &'a mut Source,
+    pub(super) to: &'a mut Server,
+    pub(super) control: &'a Control<'a>,
+    /// Set if the pass fails with jobs in transit.
+    pub(super) has_broken_batch: &'a mut bool,
+    /// The refusal, if workers have exhausted a `max_reserved`.
+    pub(super) busy: Option<MoveError>,
 }
 
 impl Mover<'_> {
+    /// Moves the jobs of the tubes and states in `counts`.
+    pub(super) fn pass(&mut self, report: &mut Report, counts: &Counts) -> Result<(), MoveError> {
+        // Before any job is reserved, because workers count that as an attempt.
+        if !counts.is_empty() {
+            self.to.require_not_draining()?;
+        }
+        for ((tube, state), count) in counts.iter().take_while(|_| !self.control.is_stopped()) {
+            self.from.select(tube, *state)?;
+            self.to.use_tube(tube)?;
+            let end = report.total() + count;
+            while report.total() < end
+                && let moved @ 1.. = self.move_batch(tube, *state, report)?
+            {
+                report.arrived(tube, *state, moved as u64);
+            }
+            if let Some(refusal) = self.busy.take_if(|_| self.control.follows) {
+                report.withheld(tube, &refusal.without_advice());
+            }
+        }
+        Ok(())
+    }
+
     /// Returns how many jobs it has moved.
     fn move_batch(
         &mut self,
@@ -99,15 +94,14 @@ impl Mover<'_> {
         peek: &Command,
         jobs: &mut Vec<Taken>,
     ) -> Result<(), MoveError> {
-        let clock = SystemClock::new(None);
-        let began = clock.boot_nanos();
+        let began = since_boot();
         let (mut bytes, mut time_left) = (0, Duration::MAX);
         // The last job that could not be reserved, and how often.
         let mut missed = (0, 0);
         while jobs.len() < JOBS_MAX
             && !self.control.is_stopped()
             && bytes < JOB_BYTES_MAX
-            && Duration::from_nanos(clock.boot_nanos() - began) < time_left
+            && since_boot().saturating_sub(began) < time_left
             && let Reply::Found { id, .. } = self.from.server.ask(peek)?
         {
             let (before, reply, after) = self.from.server.reserve_with_stats(id)?;
@@ -120,17 +114,14 @@ impl Mover<'_> {
                 }
                 // The rule `max_reserved` limits the size of a batch.
                 Reply::OutOfMemory if !jobs.is_empty() => break,
-                reply @ Reply::OutOfMemory => {
-                    self.busy =
-                        Some(self.from.server.refused_in(tube, &Command::ReserveJob(id), &reply));
-                    break;
-                }
                 reply => {
-                    return Err(self.from.server.refused_in(
-                        tube,
-                        &Command::ReserveJob(id),
-                        &reply,
-                    ));
+                    let refusal =
+                        self.from.server.refused_in(tube, &Command::ReserveJob(id), &reply);
+                    if reply != Reply::OutOfMemory {
+                        return Err(refusal);
+                    }
+                    self.busy = Some(refusal);
+                    break;
                 }
             };
             // A rule or an operator has moved it since the peek.

@@ -60,6 +60,8 @@ const TOO_BIG_PAUSE: Duration = Duration::from_secs(30);
 /// The state of a staged move.
 pub(super) struct Staged<'a> {
     pub(super) target: &'a Target<'a>,
+    /// The tubes that the command was given; all if it is empty.
+    chosen: &'a [TubeName],
     control: &'a Control<'a>,
     /// The target's cluster id when the transfer was opened, if the command follows its source.
     cluster: Option<String>,
@@ -86,6 +88,13 @@ pub(super) struct Staged<'a> {
     checked: BTreeSet<TubeName>,
 }
 
+/// One turn at the jobs of a tube in one state.
+struct Turn<'a> {
+    source: &'a mut Source,
+    report: &'a mut Report,
+    line: &'a Line,
+}
+
 /// When a refused line gets its next turn.
 struct Retry {
     /// A boot time.
@@ -97,11 +106,12 @@ impl<'a> Staged<'a> {
     pub(super) fn open(
         target: &'a Target<'a>,
         source: &Source,
-        chosen: &[TubeName],
+        chosen: &'a [TubeName],
         control: &'a Control<'a>,
     ) -> Result<Self, TransferError> {
         Ok(Self {
             target,
+            chosen,
             control,
             transfer: open(target, &source.transfer_name(chosen), source)?,
             cluster: control.follows.then(|| target.cluster_id()).transpose()?,
@@ -122,11 +132,7 @@ impl<'a> Staged<'a> {
     }
 
     /// Opens the transfer again if it was fenced by a restore of the target, which forgets steps, and not by a newer command.
-    pub(super) fn reopen_after_restore(
-        &mut self,
-        source: &Source,
-        chosen: &[TubeName],
-    ) -> Result<(), TransferError> {
+    pub(super) fn reopen_after_restore(&mut self, source: &Source) -> Result<(), TransferError> {
         let Some(cluster) = &self.cluster else { return Err(TransferError::Fenced) };
         if *cluster == self.target.cluster_id()? {
             return Err(TransferError::Fenced);
@@ -134,7 +140,7 @@ impl<'a> Staged<'a> {
         warn(
             "the target was restored or recovered. The move goes on, but cannot bring back jobs that the target has lost",
         );
-        *self = Self::open(self.target, source, chosen, self.control)?;
+        *self = Self::open(self.target, source, self.chosen, self.control)?;
         Ok(())
     }
 
@@ -142,7 +148,6 @@ impl<'a> Staged<'a> {
     pub(super) fn resume(
         &mut self,
         (source, report): (&mut Source, &mut Report),
-        chosen: &[TubeName],
         named: Option<&str>,
         allows_duplicates: bool,
     ) -> Result<(), MoveError> {
@@ -151,28 +156,28 @@ impl<'a> Staged<'a> {
             self.imports = Imports::check(source, self.target)?;
         }
         self.target.raise_ids_above(source.stats.number("total-jobs"))?;
+        let name = source.transfer_name(self.chosen);
         // Opening the same transfer again would take it back from a newer command.
-        if self.transfer.name != source.transfer_name(chosen) {
+        if self.transfer.name != name {
             self.former.insert(self.transfer.name.clone());
-            self.transfer = open(self.target, &source.transfer_name(chosen), source)?;
+            self.transfer = open(self.target, &name, source)?;
             (self.index, self.too_big) = Default::default();
         }
         self.leftovers = leftovers::examine(&mut self.transfer, source, report)?;
         self.delivered = unconfirmed::open_receipts(self.target)?;
-        self.adopt_others((source, report), chosen, named)
+        self.adopt_others((source, report), named)
     }
 
     /// Moves the leftovers that workers of the source could get, and keeps all their tubes paused until then.
     pub(super) fn settle_leftovers(
         &mut self,
         (source, report): (&mut Source, &mut Report),
-        chosen: &[TubeName],
     ) -> Result<(), MoveError> {
         if self.leftovers.is_empty() {
             self.keeper = None;
             return Ok(());
         }
-        self.index.tubes = source.tubes(chosen)?.into_iter().collect();
+        self.index.tubes = source.tubes(self.chosen)?.into_iter().collect();
         // A job is missed if it changes its line meanwhile, as at the end of its delay.
         for _ in 0..ATTEMPTS_MAX {
             leftovers::bury_held(&mut self.transfer, source, &self.leftovers)?;
@@ -183,7 +188,7 @@ impl<'a> Staged<'a> {
             exposed.keys().for_each(|(tube, _)| self.pauses.hold(tube));
             self.keeper = Some(self.pauses.keeper(&source.server));
             for (line, keys) in exposed {
-                self.move_leftovers((source, report), &line, keys)?;
+                self.move_leftovers(&mut Turn { source, report, line: &line }, keys)?;
             }
         }
         self.keeper = None;
@@ -242,7 +247,7 @@ impl<'a> Staged<'a> {
     ) -> Result<(), MoveError> {
         let (began, before) = (since_boot(), report.total());
         self.pauses.hold(&line.0);
-        let is_refused = self.take_turn((source, report), line, jobs)?;
+        let is_refused = self.take_turn(&mut Turn { source, report, line }, jobs)?;
         self.pauses.end(&mut source.server)?;
         let mut backoff = self.refused.remove(line).map_or(REFUSAL_BACKOFF, |it| it.backoff);
         if is_refused {

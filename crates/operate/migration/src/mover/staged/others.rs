@@ -7,7 +7,6 @@ use super::{Staged, leftovers, open};
 use crate::mover::error::MoveError;
 use crate::mover::source::Source;
 use crate::transfer::{REMINDER_INTERVAL, Report, TransferError, warn};
-use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::TransferStatus;
 use beanpole_system::clock::since_boot;
 
@@ -19,7 +18,6 @@ impl Staged<'_> {
     pub(in crate::mover) fn review_transfers(
         &mut self,
         (source, report): (&mut Source, &mut Report),
-        chosen: &[TubeName],
     ) -> Result<(), MoveError> {
         if !self.control.follows || self.control.is_stopped() || since_boot() < self.next_review {
             return Ok(());
@@ -27,7 +25,7 @@ impl Staged<'_> {
         self.transfer.require_unfenced()?;
         for other in self.target.transfers()?.iter().filter(|it| it.is_interrupted()) {
             // The other command may only be slow, so this one must be able to do all of its work.
-            let can_replace = chosen.is_empty() && has_same_id(source, &other.name);
+            let can_replace = self.chosen.is_empty() && has_same_id(source, &other.name);
             let is_current = other.name == self.transfer.name;
             if is_current && self.leftovers.is_empty() {
                 // A restore of the target has brought back the last batch.
@@ -61,15 +59,14 @@ impl Staged<'_> {
     pub(super) fn adopt_others(
         &mut self,
         (source, report): (&mut Source, &mut Report),
-        chosen: &[TubeName],
         named: Option<&str>,
     ) -> Result<(), MoveError> {
-        let (tubes, others) = (source.tubes(chosen)?, self.other_moves()?);
+        let (tubes, others) = (source.tubes(self.chosen)?, self.other_moves()?);
         self.former.retain(|name| others.iter().any(|it| it.name == *name));
         for other in others {
             let jobs = self.target.staged_jobs(&other.name)?;
             // A move of other tubes may be running beside this one.
-            let overlaps = chosen.is_empty()
+            let overlaps = self.chosen.is_empty()
                 || jobs.iter().filter_map(leftovers::tube_of).any(|it| tubes.contains(&it));
             let relation = match overlaps {
                 _ if named == Some(&other.name) => Relation::Source,

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Staged;
 use super::course::{Course, Ending, Tally};
 use super::transit::Part;
+use super::{Staged, Turn};
 use crate::mover::error::MoveError;
 use crate::mover::scan::{Key, Line, place_of, places};
 use crate::mover::source::Source;
@@ -17,13 +17,6 @@ use beanpole_system::clock::since_boot;
 
 /// After this time, a turn ends with its next batch. New ready jobs reach no worker while their tube is paused.
 const TURN_MAX: Duration = Duration::from_secs(1);
-
-/// One turn at the jobs of a tube in one state.
-struct Turn<'a> {
-    source: &'a mut Source,
-    report: &'a mut Report,
-    line: &'a Line,
-}
 
 /// How far a turn goes.
 #[derive(Clone, Copy)]
@@ -65,28 +58,20 @@ impl Staged<'_> {
     }
 
     /// Moves about so many jobs of a line. Returns whether the target has refused the rest.
-    pub(super) fn take_turn(
-        &mut self,
-        (source, report): (&mut Source, &mut Report),
-        line: &Line,
-        jobs: u64,
-    ) -> Result<bool, MoveError> {
-        let course = Course::new(jobs, self.refused.contains_key(line));
+    pub(super) fn take_turn(&mut self, turn: &mut Turn<'_>, jobs: u64) -> Result<bool, MoveError> {
+        let course = Course::new(jobs, self.refused.contains_key(turn.line));
         let limit = Limit::Deadline(since_boot() + TURN_MAX);
-        let ending = self.move_in_order(&mut Turn { source, report, line }, course, limit)?;
-        Ok(ending == Ending::Refused)
+        Ok(self.move_in_order(turn, course, limit)? == Ending::Refused)
     }
 
     /// Moves leftovers of a line, after the ready jobs that precede them. If the target refuses those, the leftovers overtake
     /// them, because a worker at the source would otherwise run a job that is going to be published.
     pub(super) fn move_leftovers(
         &mut self,
-        (source, report): (&mut Source, &mut Report),
-        line: &Line,
+        turn: &mut Turn<'_>,
         mut keys: Vec<Key>,
     ) -> Result<(), MoveError> {
-        let turn = &mut Turn { source, report, line };
-        if line.1 == State::Ready && self.index.tubes.contains(&line.0) {
+        if turn.line.1 == State::Ready && self.index.tubes.contains(&turn.line.0) {
             let course = Course::new(turn.count()?, false);
             self.move_in_order(turn, course, Limit::Leftovers(&keys))?;
         }
