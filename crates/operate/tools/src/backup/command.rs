@@ -76,23 +76,6 @@ pub fn verify(from: &Path) -> Result<Outcome, BackupError> {
     Ok(Outcome { text, json })
 }
 
-/// Makes a data directory from a damaged one. First tells `say` what is missing. Of the log entries from `until` on,
-/// only the puts are kept.
-///
-/// # Errors
-///
-/// [`BackupError`]. The new directory is as before.
-pub fn recover_damaged(
-    from: &Path,
-    to: &Path,
-    until: Option<u64>,
-    say: &dyn Fn(&str),
-) -> Result<Outcome, BackupError> {
-    let restored = salvage::recover_damaged(from, to, until, say)?;
-    let rest = format!(". Keep {} until you have verified the result.", from.display());
-    Ok(restored.described(to, &rest, true))
-}
-
 /// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage.
 ///
 /// # Errors

@@ -8,7 +8,7 @@ use super::archive::{ArchiveWriter, PARTS, STANDARD_STREAM};
 use super::error::{BackupError, NOTE, failed};
 use super::note::BackupNote;
 use beanpole_datadir::OpenFile;
-use beanpole_system::disk::{Disk, DiskFile};
+use beanpole_system::disk::{Disk, DiskFile, RealDisk};
 use beanpole_system::draft::DraftFile;
 use beanpole_system::named_path;
 use beanpole_wal::background::PIECE_BYTES_MAX;
@@ -16,7 +16,6 @@ use beanpole_wal::background::PIECE_BYTES_MAX;
 /// Where a backup goes.
 pub(super) enum Target<'a> {
     Directory {
-        disk: Arc<dyn Disk>,
         dir: PathBuf,
         /// The draft of the note.
         note: Arc<dyn DiskFile>,
@@ -27,26 +26,21 @@ pub(super) enum Target<'a> {
 
 impl<'a> Target<'a> {
     /// A new directory `to`, or an archive written to `out` if that is `-`.
-    pub(super) fn new(
-        disk: &Arc<dyn Disk>,
-        to: &Path,
-        out: &'a mut dyn Write,
-        now_ms: u64,
-    ) -> Result<Self, BackupError> {
+    pub(super) fn new(to: &Path, out: &'a mut dyn Write, now_ms: u64) -> Result<Self, BackupError> {
         if to == Path::new(STANDARD_STREAM) {
             return Ok(Self::Archive(ArchiveWriter::new(out, now_ms / 1000)));
         }
-        named_path::create_dir(&**disk, to).map_err(failed("create", to))?;
-        if !disk.list(to).map_err(failed("list", to))?.is_empty() {
+        named_path::create_dir(&RealDisk, to).map_err(failed("create", to))?;
+        if !RealDisk.list(to).map_err(failed("list", to))?.is_empty() {
             return Err(BackupError::NotEmpty(to.to_owned()));
         }
         // Only one process can create it, so that two backups do not come into one directory.
         let draft = to.join(NOTE).with_extension("new");
-        let note = disk.create(&draft).map_err(|source| match source.kind() {
+        let note = RealDisk.create(&draft).map_err(|source| match source.kind() {
             ErrorKind::AlreadyExists => BackupError::NotEmpty(to.to_owned()),
             _ => failed("create", &draft)(source),
         })?;
-        Ok(Self::Directory { disk: Arc::clone(disk), dir: to.to_owned(), note, is_finished: false })
+        Ok(Self::Directory { dir: to.to_owned(), note, is_finished: false })
     }
 
     /// Copies a file. In a directory, each piece is synced before the next is read: so the disk keeps time for the
@@ -61,9 +55,9 @@ impl<'a> Target<'a> {
             Self::Archive(archive) => {
                 archive.append(path, bytes, from).map_err(failed("write", path))
             }
-            Self::Directory { disk, dir, .. } => {
+            Self::Directory { dir, .. } => {
                 let path = dir.join(path);
-                copy(disk, from, &path).map_err(failed("write", &path))
+                copy(from, &path).map_err(failed("write", &path))
             }
         }
     }
@@ -82,12 +76,12 @@ impl<'a> Target<'a> {
                 let written = archive.append(path, bytes.len() as u64, bytes.as_slice());
                 written.and_then(|()| archive.finish()).map_err(failed("write", path))
             }
-            Self::Directory { disk, dir, note, is_finished } => {
+            Self::Directory { dir, note, is_finished } => {
                 let path = dir.join(NOTE);
                 let written = note.write_all_at(&bytes, 0).and_then(|()| note.sync_all());
                 let renamed =
-                    written.and_then(|()| disk.rename(&path.with_extension("new"), &path));
-                renamed.and_then(|()| disk.sync_dir(dir)).map_err(failed("write", &path))?;
+                    written.and_then(|()| RealDisk.rename(&path.with_extension("new"), &path));
+                renamed.and_then(|()| RealDisk.sync_dir(dir)).map_err(failed("write", &path))?;
                 *is_finished = true;
                 Ok(())
             }
@@ -97,25 +91,26 @@ impl<'a> Target<'a> {
 
 impl Drop for Target<'_> {
     fn drop(&mut self) {
-        if let Self::Directory { disk, dir, is_finished: false, .. } = self {
-            discard(disk.as_ref(), dir);
+        if let Self::Directory { dir, is_finished: false, .. } = self {
+            discard(dir);
         }
     }
 }
 
 /// Removes the files of a backup that has failed.
-pub(super) fn discard(disk: &dyn Disk, dir: &Path) {
+pub(super) fn discard(dir: &Path) {
     // What cannot be removed after this is no backup, because it has no note.
-    let _ = disk.remove(&dir.join(NOTE));
+    let _ = RealDisk.remove(&dir.join(NOTE));
     for part in PARTS {
-        let _ = disk.remove_dir_all(&dir.join(part));
+        let _ = RealDisk.remove_dir_all(&dir.join(part));
     }
-    let _ = disk.remove(&dir.join(NOTE).with_extension("new"));
+    let _ = RealDisk.remove(&dir.join(NOTE).with_extension("new"));
 }
 
-fn copy(disk: &Arc<dyn Disk>, mut from: impl Read, to: &Path) -> io::Result<()> {
+fn copy(mut from: impl Read, to: &Path) -> io::Result<()> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     disk.create_dir(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
-    let mut draft = DraftFile::create(disk, to.with_extension("new"))?;
+    let mut draft = DraftFile::create(&disk, to.with_extension("new"))?;
     let mut piece = Vec::with_capacity(PIECE_BYTES_MAX);
     while from.by_ref().take(PIECE_BYTES_MAX as u64).read_to_end(&mut piece)? > 0 {
         draft.append(&piece)?;

@@ -14,7 +14,7 @@ use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply, Request};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::damaged_dir::DamagedDir;
-use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::disk::RealDisk;
 
 /// How often a member is asked for the same checkpoint. It answers after 10 s at the latest.
 const ASKED_MAX: u32 = 1000;
@@ -41,10 +41,9 @@ pub(super) fn make(
     is_stale_enough: bool,
     out: &mut dyn Write,
 ) -> Result<BackupNote, BackupError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let began_at_ms = wall_ms();
-    let mut target = Target::new(&disk, to, out, began_at_ms)?;
-    let (checkpoint, files) = open_checkpoint(&disk, asker, is_stale_enough)?;
+    let mut target = Target::new(to, out, began_at_ms)?;
+    let (checkpoint, files) = open_checkpoint(asker, is_stale_enough)?;
     let now_at_ms = wall_ms();
     let complete_to_ms = match checkpoint.is_confirmed {
         true => began_at_ms,
@@ -53,7 +52,16 @@ pub(super) fn make(
             now_at_ms.saturating_sub(age_ms + DEPOSED_MAX_MS)
         }
     };
-    let note = BackupNote::new(&checkpoint, complete_to_ms, now_at_ms);
+    let note = BackupNote {
+        version: note::VERSION,
+        cluster: checkpoint.cluster,
+        entry: checkpoint.newest.unwrap_or_default(),
+        complete_to_ms,
+        is_confirmed: checkpoint.is_confirmed,
+        now_nanos: checkpoint.now_nanos,
+        now_at_ms,
+        keys: checkpoint.keys,
+    };
     match files {
         Files::Local(files) => files.into_iter().try_for_each(|file| target.add_file(&file))?,
         Files::Remote(download) => download.copy_to(&mut target)?,
@@ -69,7 +77,6 @@ pub(super) fn wall_ms() -> u64 {
 
 /// Has the member make a checkpoint, and opens its files.
 fn open_checkpoint<'a>(
-    disk: &Arc<dyn Disk>,
     asker: &'a Asker<'a>,
     is_stale_enough: bool,
 ) -> Result<(NewestCheckpoint, Files<'a>), BackupError> {
@@ -95,7 +102,7 @@ fn open_checkpoint<'a>(
         };
         let cluster = note::cluster(&checkpoint.cluster)?;
         // A container that makes backups often mounts the directory read-only.
-        let disk = Arc::new(DamagedDir::read_only(Arc::clone(disk), dir));
+        let disk = Arc::new(DamagedDir::read_only(Arc::new(RealDisk), dir));
         let files = CheckpointFiles { disk, dir: dir.to_owned(), cluster, index };
         match files.open() {
             Ok(files) => return Ok((checkpoint, Files::Local(files))),

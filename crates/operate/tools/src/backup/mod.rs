@@ -26,9 +26,9 @@ mod salvage;
 mod saving;
 
 pub use archive::STANDARD_STREAM;
-pub use command::{back_up, recover_damaged, recover_in_place, recover_member, verify};
+pub use command::{back_up, recover_in_place, recover_member, verify};
 pub use error::BackupError;
 pub use restore::{Kept, Restoration};
 pub use restored::{Outcome, Restored};
 pub use retention::newest_in;
-pub use salvage::{confirmation, members_of};
+pub use salvage::{confirmation, members_of, recover_damaged};

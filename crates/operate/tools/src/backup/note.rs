@@ -6,11 +6,11 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::error::{BackupError, NOTE, failed};
-use beanpole_protocol::admin::{NewestCheckpoint, SealedKeys};
+use beanpole_protocol::admin::SealedKeys;
 use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 
 /// The version of the format. A newer one is refused.
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 
 /// The longest note that is read, bytes.
 pub(super) const BYTES_MAX: u64 = 256 << 10;
@@ -38,19 +38,6 @@ pub(super) struct BackupNote {
 }
 
 impl BackupNote {
-    pub(super) fn new(checkpoint: &NewestCheckpoint, complete_to_ms: u64, now_at_ms: u64) -> Self {
-        Self {
-            version: VERSION,
-            cluster: checkpoint.cluster.clone(),
-            entry: checkpoint.newest.unwrap_or_default(),
-            complete_to_ms,
-            is_confirmed: checkpoint.is_confirmed,
-            now_nanos: checkpoint.now_nanos,
-            now_at_ms,
-            keys: checkpoint.keys.clone(),
-        }
-    }
-
     pub(super) fn bytes(&self) -> Vec<u8> {
         let mut bytes = serde_json::to_vec_pretty(self).expect("it has only numbers and text");
         bytes.push(b'\n');

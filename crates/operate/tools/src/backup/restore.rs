@@ -53,12 +53,11 @@ impl Restoration {
     ///
     /// [`BackupError`]. The directory is as before.
     pub fn begin(from: &Path, dir: &Path) -> Result<Self, BackupError> {
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         if !is_archive(from) {
             // A mistyped path must not leave a new directory behind.
             BackupNote::read(from)?;
         }
-        let target = Founding::begin(disk, dir).map_err(OpenError::from)?;
+        let target = Founding::begin(Arc::new(RealDisk), dir).map_err(OpenError::from)?;
         // If this process is killed, the next attempt clears `runs`.
         Ok(Self { source: open(from, &dir.join("runs"))?, target })
     }

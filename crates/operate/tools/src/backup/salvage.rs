@@ -8,7 +8,7 @@ use super::error::BackupError;
 use super::later_access::{LaterAccess, Origin, cas_in};
 use super::report::{report, wall_time_ms};
 use super::restore::{Kept, write_queue};
-use super::restored::Restored;
+use super::restored::{Outcome, Restored};
 use beanpole_admin::table::utc;
 use beanpole_coordination::clock::Anchor;
 use beanpole_datadir::{OpenError, Salvage, Salvaged, codec};
@@ -23,22 +23,28 @@ use beanpole_wal::founding::Founding;
 pub(super) const DEPOSED_MAX_MS: u64 = 10_000;
 
 /// Makes the data directory `to` from the jobs in a damaged one that can be read. First tells `say` what is damaged,
-/// what is missing, and what may return.
-pub(super) fn recover_damaged(
+/// what is missing, and what may return. Of the log entries from `until` on, only the puts are kept.
+///
+/// # Errors
+///
+/// [`BackupError`]. The new directory is as before.
+pub fn recover_damaged(
     from: &Path,
     to: &Path,
     until: Option<u64>,
     say: &dyn Fn(&str),
-) -> Result<Restored, BackupError> {
+) -> Result<Outcome, BackupError> {
     require_outside(from, to)?;
     let salvage = Salvage::survey(from, batch, until)?;
     if salvage.damage().is_empty() && until.is_none() {
         return Err(BackupError::NotDamaged(from.to_owned()));
     }
-    make(salvage, (from, to), |salvage, salvaged, anchor| {
+    let restored = make(salvage, (from, to), |salvage, salvaged, anchor| {
         say(&report(salvage, salvaged, anchor));
         Ok(())
-    })
+    })?;
+    let rest = format!(". Keep {} until you have verified the result.", from.display());
+    Ok(restored.described(to, &rest, true))
 }
 
 /// Makes the data directory `to` from that of a member whose cluster is lost, if the operator has typed the word that
@@ -104,8 +110,7 @@ fn make(
     (from, to): (&Path, &Path),
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
 ) -> Result<Restored, BackupError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let target = Founding::begin(Arc::clone(&disk), to).map_err(OpenError::from)?;
+    let target = Founding::begin(Arc::new(RealDisk), to).map_err(OpenError::from)?;
     // No server may start there before the run files are removed.
     let lock = target.lock();
     let made = write(&salvage, (from, target), look);
@@ -113,7 +118,7 @@ fn make(
     drop(salvage);
     // Jobs for which there was no memory. The new queue has them in its checkpoint.
     let runs = to.join("runs");
-    let removed = disk.remove_dir_all(&runs);
+    let removed = RealDisk.remove_dir_all(&runs);
     drop(lock);
     let made = made?;
     removed.map_err(|source| BackupError::Io { action: "remove", path: runs, source })?;

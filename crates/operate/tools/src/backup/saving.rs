@@ -33,6 +33,13 @@ pub(super) struct Saved {
     pub(super) jobs: Option<u64>,
 }
 
+/// What all attempts at one backup share.
+struct Saving<'a> {
+    to: &'a Path,
+    is_stale: bool,
+    out: Counted<'a>,
+}
+
 /// Backs up a member to `to`: `-` for an archive that is written to `out`, a new `.tar` file, or a new directory.
 pub(super) fn save(
     member: &AtMember,
@@ -40,8 +47,8 @@ pub(super) fn save(
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Saved, BackupError> {
-    let mut out = Counted { out, bytes: 0 };
-    let mut saved = save_from_any(member, to, is_stale, &mut out);
+    let mut saving = Saving { to, is_stale, out: Counted { out, bytes: 0 } };
+    let mut saved = saving.ask_any(member);
     if !matches!(&saved, Err(BackupError::Refused(why)) if why.ends_with(REPAIR_UNDER_WAY)) {
         return saved;
     }
@@ -54,58 +61,51 @@ pub(super) fn save(
             Err(BackupError::Refused(why)) => !why.ends_with(REPAIR_BLOCKED),
             other => matches!(other, Err(BackupError::Ask(_))),
         };
-        if !may_pass || out.bytes > 0 {
+        if !may_pass || saving.out.bytes > 0 {
             break;
         }
         std::thread::sleep(REPAIR_PAUSE);
-        saved = save_from_any(member, to, is_stale, &mut out);
+        saved = saving.ask_any(member);
     }
     saved
 }
 
-fn save_from_any(
-    member: &AtMember,
-    to: &Path,
-    is_stale: bool,
-    out: &mut Counted<'_>,
-) -> Result<Saved, BackupError> {
-    let first = save_from(member, to, is_stale, out);
-    // One member may refuse for a reason of its own, such as a full disk.
-    if let (Err(BackupError::Refused(_)), Route::Remote(remote)) = (&first, &member.route) {
-        for other in remote.addresses().iter().skip(1).filter_map(|it| remote.only(it)) {
-            // A stream cannot start over.
-            if out.bytes > 0 {
-                break;
-            }
-            let other = AtMember { route: Route::Remote(Box::new(other)), limit: member.limit };
-            if let Ok(saved) = save_from(&other, to, is_stale, out) {
-                return Ok(saved);
+impl Saving<'_> {
+    fn ask_any(&mut self, member: &AtMember) -> Result<Saved, BackupError> {
+        let first = self.ask(member);
+        // One member may refuse for a reason of its own, such as a full disk.
+        if let (Err(BackupError::Refused(_)), Route::Remote(remote)) = (&first, &member.route) {
+            for other in remote.addresses().iter().skip(1).filter_map(|it| remote.only(it)) {
+                // A stream cannot start over.
+                if self.out.bytes > 0 {
+                    break;
+                }
+                let other = AtMember { route: Route::Remote(Box::new(other)), limit: member.limit };
+                if let Ok(saved) = self.ask(&other) {
+                    return Ok(saved);
+                }
             }
         }
+        first
     }
-    first
-}
 
-fn save_from(
-    member: &AtMember,
-    to: &Path,
-    is_stale: bool,
-    out: &mut dyn Write,
-) -> Result<Saved, BackupError> {
-    let runtime = task::runtime().map_err(failed("start a runtime for", to))?;
-    let asker = Asker { member, runtime };
-    let saved = if to == Path::new(STANDARD_STREAM) {
-        stream(&asker, is_stale, out)?
-    } else if is_tar_name(to) && !to.is_dir() {
-        tar_file(&asker, to, is_stale)?
-    } else {
-        let note = make(&asker, to, is_stale, out)?;
-        let jobs = verified_jobs(to).inspect_err(|_| discard(&RealDisk, to))?;
-        Saved { note, bytes: directory_bytes(to), jobs: Some(jobs) }
-    };
-    // For metrics. The backup is good without it.
-    drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
-    Ok(saved)
+    fn ask(&mut self, member: &AtMember) -> Result<Saved, BackupError> {
+        let Self { to, is_stale, ref mut out } = *self;
+        let runtime = task::runtime().map_err(failed("start a runtime for", to))?;
+        let asker = Asker { member, runtime };
+        let saved = if to == Path::new(STANDARD_STREAM) {
+            stream(&asker, is_stale, out)?
+        } else if is_tar_name(to) && !to.is_dir() {
+            tar_file(&asker, to, is_stale)?
+        } else {
+            let note = make(&asker, to, is_stale, out)?;
+            let jobs = verified_jobs(to).inspect_err(|_| discard(to))?;
+            Saved { note, bytes: directory_bytes(to), jobs: Some(jobs) }
+        };
+        // For metrics. The backup is good without it.
+        drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
+        Ok(saved)
+    }
 }
 
 pub(super) fn is_tar_name(path: &Path) -> bool {

@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::error::BenchError;
 use super::plan::Plan;
-use beanpole_admin::plain::{ClientPorts, Connection, Fields};
+use beanpole_admin::plain::{ClientPorts, Connection, Fields, reply_line};
 use beanpole_protocol::{Command, Reply, TubeName};
 use beanpole_system::clock::since_boot;
 
@@ -97,11 +97,7 @@ impl<'a> Session<'a> {
         match reply {
             Reply::UnknownCommand => BenchError::Forbidden(self.plan.tube.clone()),
             Reply::JobTooBig => BenchError::TooBig(self.plan.size_bytes),
-            _ => {
-                let mut line = BytesMut::new();
-                reply.encode_line(&mut line);
-                BenchError::Refused(command, String::from_utf8_lossy(&line).trim_end().to_owned())
-            }
+            _ => BenchError::Refused(command, reply_line(reply)),
         }
     }
 }

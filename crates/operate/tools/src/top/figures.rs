@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use beanpole_admin::plain::{ClientPorts, Connection, Fields, tube_names};
+use beanpole_admin::plain::{Connection, Fields, tube_names};
 use beanpole_admin::{AtMember, Client, RequestError, inheritance};
 use beanpole_protocol::admin::{
     PAGE_MAX, PatternRules, PoolView, TubeSort, TubeStatus, TubesRequest,
@@ -55,11 +55,6 @@ pub(super) struct Details {
 
 /// The key of a tube for how long its next ready job has waited, seconds. `stats-tube` does not have it.
 pub(super) const HEAD_WAIT: &str = "head-wait";
-
-/// A connection that asks.
-pub(super) struct Asker {
-    connection: Connection,
-}
 
 impl Details {
     /// Leaves out what the member does not report, or this user may not see.
@@ -175,42 +170,40 @@ impl Figures {
     }
 }
 
-impl Asker {
-    pub(super) fn connect(ports: &ClientPorts) -> io::Result<Self> {
-        Ok(Self { connection: Connection::open(ports, ANSWER_LIMIT)? })
+/// Asks for everything. `at` is the present time.
+pub(super) fn look(
+    server: &mut Connection,
+    at: Duration,
+    details: &Details,
+) -> io::Result<Figures> {
+    let stats = yaml(server, Command::Stats)?.ok_or_else(|| {
+        io::Error::other("`stats` was refused: with tokens, it needs the `look` permission")
+    })?;
+    let mut names = tube_names(&yaml(server, Command::ListTubes)?.unwrap_or_default());
+    names.sort_by_cached_key(|name| {
+        (!details.has(name.as_str()), details.pool_of(name.as_str()).is_some())
+    });
+    let left_out = names.len().saturating_sub(TUBES_MAX);
+    names.truncate(TUBES_MAX);
+    let mut tubes = Vec::new();
+    for name in names {
+        // A tube can be gone by this time.
+        tubes.extend(yaml(server, Command::StatsTube(name))?);
     }
-
-    /// Asks for everything. `at` is the present time.
-    pub(super) fn look(&mut self, at: Duration, details: &Details) -> io::Result<Figures> {
-        let stats = self.yaml(Command::Stats)?.ok_or_else(|| {
-            io::Error::other("`stats` was refused: with tokens, it needs the `look` permission")
-        })?;
-        let mut names = tube_names(&self.yaml(Command::ListTubes)?.unwrap_or_default());
-        names.sort_by_cached_key(|name| {
-            (!details.has(name.as_str()), details.pool_of(name.as_str()).is_some())
-        });
-        let left_out = names.len().saturating_sub(TUBES_MAX);
-        names.truncate(TUBES_MAX);
-        let mut tubes = Vec::new();
-        for name in names {
-            // A tube can be gone by this time.
-            tubes.extend(self.yaml(Command::StatsTube(name))?);
+    let mut figures = Figures { left_out, ..Figures::read(at, &stats, &tubes, details) };
+    // This connection uses and watches `default`, as every new one does.
+    if let Some(tube) = figures.tubes.get_mut("default") {
+        for key in ["current-watching", "current-using"] {
+            tube.add(key, tube.number(key).saturating_sub(1));
         }
-        let mut figures = Figures { left_out, ..Figures::read(at, &stats, &tubes, details) };
-        // This connection uses and watches `default`, as every new one does.
-        if let Some(tube) = figures.tubes.get_mut("default") {
-            for key in ["current-watching", "current-using"] {
-                tube.add(key, tube.number(key).saturating_sub(1));
-            }
-        }
-        Ok(figures)
     }
+    Ok(figures)
+}
 
-    /// The body of the reply; `None` if it has none.
-    fn yaml(&mut self, command: Command) -> io::Result<Option<String>> {
-        Ok(match self.connection.ask_all(&[command])?.pop() {
-            Some(Reply::Ok(yaml)) => Some(String::from_utf8_lossy(&yaml).into_owned()),
-            _ => None,
-        })
-    }
+/// The body of the reply; `None` if it has none.
+fn yaml(server: &mut Connection, command: Command) -> io::Result<Option<String>> {
+    Ok(match server.ask_all(&[command])?.pop() {
+        Some(Reply::Ok(yaml)) => Some(String::from_utf8_lossy(&yaml).into_owned()),
+        _ => None,
+    })
 }

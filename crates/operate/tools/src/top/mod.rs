@@ -19,13 +19,13 @@ use crossterm::terminal::{
 };
 use crossterm::{cursor, execute, queue};
 
-use self::figures::{ANSWER_LIMIT, Asker, Details, Figures};
+use self::figures::{ANSWER_LIMIT, Details, Figures};
 use self::screen::{Choice, Style, View};
-use beanpole_admin::plain::{ClientPorts, Fields};
+use beanpole_admin::plain::{ClientPorts, Connection, Fields};
 use beanpole_admin::table;
 use beanpole_admin::{AtMember, Client, RequestError, Route};
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
-use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::clock::since_boot;
 use beanpole_system::task;
 
 /// How often keys are looked at.
@@ -91,7 +91,8 @@ impl Order {
         if is_json {
             return looks.iter().take(1).try_for_each(|look| print_json(&name, look, out));
         }
-        let mut top = Top::new(&name);
+        let mut top =
+            Top { view: View { address: name, ..View::default() }, choice: Choice::new() };
         if is_once {
             return top.print_one(&looks, out);
         }
@@ -122,7 +123,6 @@ fn print_json(address: &str, look: Look, out: &mut impl Write) -> Result<(), Top
 
 /// Asks the server again and again.
 fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &SyncSender<Look>) {
-    let clock = SystemClock::new(None);
     let runtime = task::runtime();
     let runtime = runtime.expect("a runtime without threads can be made");
     let local = member.as_ref().and_then(|member| match &member.route {
@@ -137,15 +137,15 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
     };
     let local = local.map(Client).filter(is_watched);
     let member = member.map(|member| Client(AtMember { limit: Some(ADMIN_LIMIT), ..member }));
-    let mut asker = None;
+    let mut connection = None;
     loop {
         let is_stale =
             member.as_ref().is_some_and(|it| task::block_on(&runtime, it.may_be_stale()));
         let details = member.as_ref().map(|it| task::block_on(&runtime, Details::of(it)));
-        let (at, details) = (Duration::from_nanos(clock.boot_nanos()), details.unwrap_or_default());
+        let (at, details) = (since_boot(), details.unwrap_or_default());
         let of_member = |it| task::block_on(&runtime, Figures::of_member(it, at, &details));
         let mut figures = match local.as_ref().map(of_member) {
-            None => look(&mut asker, ports, at, &details),
+            None => look(&mut connection, ports, at, &details),
             Some(figures) => figures.map_err(io::Error::other),
         };
         let status = member.as_ref().map(|it| task::block_on(&runtime, it.status_with_problems()));
@@ -169,17 +169,14 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
 
 /// Connects if there is no connection.
 fn look(
-    asker: &mut Option<Asker>,
+    connection: &mut Option<Connection>,
     ports: &ClientPorts,
     at: Duration,
     details: &Details,
 ) -> io::Result<Figures> {
-    let mut connected = match asker.take() {
-        Some(asker) => asker,
-        None => Asker::connect(ports)?,
-    };
-    let figures = connected.look(at, details)?;
-    *asker = Some(connected);
+    let mut server = connection.take().map_or_else(|| Connection::open(ports, ANSWER_LIMIT), Ok)?;
+    let figures = figures::look(&mut server, at, details)?;
+    *connection = Some(server);
     Ok(figures)
 }
 
@@ -197,47 +194,25 @@ async fn overdue(member: &Client<AtMember>) -> Option<u64> {
     member.summary().await.ok()?.numbers.get("jobs_overdue")?.get("").copied()
 }
 
-struct Top<'a> {
-    address: &'a str,
-    clock: SystemClock,
+struct Top {
+    view: View,
     choice: Choice,
-    last: Option<Figures>,
-    before: Option<Figures>,
-    failure: Option<String>,
-    members: String,
-    problems: String,
-    advice: String,
-    is_printed: bool,
 }
 
-impl<'a> Top<'a> {
-    fn new(address: &'a str) -> Self {
-        Self {
-            address,
-            clock: SystemClock::new(None),
-            choice: Choice::new(),
-            last: None,
-            before: None,
-            failure: None,
-            members: String::new(),
-            problems: String::new(),
-            advice: String::new(),
-            is_printed: false,
-        }
-    }
-
+impl Top {
     fn take(&mut self, look: Look) {
-        (self.problems, self.advice) = Default::default();
-        self.members = match look.status {
+        let view = &mut self.view;
+        (view.problems, view.advice) = Default::default();
+        view.members = match look.status {
             Some(Ok(mut status)) => {
-                self.problems = status.problems.take().as_deref().map_or_else(
+                view.problems = status.problems.take().as_deref().map_or_else(
                     || {
                         "the members could not be examined: see `beanpole cluster status`"
                             .to_owned()
                     },
                     table::problems,
                 );
-                self.advice = table::advice(&std::mem::take(&mut status.advisories));
+                view.advice = table::advice(&std::mem::take(&mut status.advisories));
                 table::shown(&Reply::Status(status))
             }
             Some(Err(error)) => error.to_string(),
@@ -245,10 +220,10 @@ impl<'a> Top<'a> {
         };
         match look.figures {
             Ok(figures) => {
-                self.before = self.last.replace(figures);
-                self.failure = None;
+                view.before = view.last.replace(figures);
+                view.failure = None;
             }
-            Err(error) => self.failure = Some(error.to_string()),
+            Err(error) => view.failure = Some(error.to_string()),
         }
     }
 
@@ -256,11 +231,11 @@ impl<'a> Top<'a> {
     fn print_one(&mut self, looks: &Receiver<Look>, out: &mut impl Write) -> Result<(), TopError> {
         for look in looks.iter().take(2) {
             if let Err(source) = look.figures {
-                return Err(TopError::Silent { address: self.address.to_owned(), source });
+                return Err(TopError::Silent { address: self.view.address.clone(), source });
             }
             self.take(look);
         }
-        self.is_printed = true;
+        self.view.is_printed = true;
         let mut lines = self.lines(terminal::size().unwrap_or(SIZE));
         // The last line explains the keys.
         lines.pop();
@@ -302,22 +277,12 @@ impl<'a> Top<'a> {
         false
     }
 
-    fn lines(&self, (width, height): (u16, u16)) -> Vec<(Style, String)> {
-        let view = View {
-            address: self.address,
-            now: Duration::from_nanos(self.clock.boot_nanos()),
-            last: self.last.as_ref(),
-            before: self.before.as_ref(),
-            failure: self.failure.as_deref(),
-            members: &self.members,
-            problems: &self.problems,
-            advice: &self.advice,
-            is_printed: self.is_printed,
-        };
-        view.lines(&self.choice, (width.into(), height.into()))
+    fn lines(&mut self, (width, height): (u16, u16)) -> Vec<(Style, String)> {
+        self.view.now = since_boot();
+        self.view.lines(&self.choice, (width.into(), height.into()))
     }
 
-    fn draw(&self, out: &mut impl Write) -> io::Result<()> {
+    fn draw(&mut self, out: &mut impl Write) -> io::Result<()> {
         queue!(out, cursor::MoveTo(0, 0))?;
         for (at, (style, line)) in self.lines(terminal::size()?).into_iter().enumerate() {
             if at > 0 {

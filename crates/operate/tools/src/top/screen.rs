@@ -60,19 +60,19 @@ pub(super) struct Choice {
 
 /// What is known at this moment.
 #[derive(Debug, Default)]
-pub(super) struct View<'a> {
-    pub(super) address: &'a str,
+pub(super) struct View {
+    pub(super) address: String,
     pub(super) now: Duration,
-    pub(super) last: Option<&'a Figures>,
+    pub(super) last: Option<Figures>,
     /// The look before, for rates.
-    pub(super) before: Option<&'a Figures>,
+    pub(super) before: Option<Figures>,
     /// Why the last look failed.
-    pub(super) failure: Option<&'a str>,
+    pub(super) failure: Option<String>,
     /// The members, as text.
-    pub(super) members: &'a str,
+    pub(super) members: String,
     /// These two are the lines of `cluster status`.
-    pub(super) problems: &'a str,
-    pub(super) advice: &'a str,
+    pub(super) problems: String,
+    pub(super) advice: String,
     /// The output can scroll, so problems and advice are shown in full, in addition to a whole screen.
     pub(super) is_printed: bool,
 }
@@ -111,7 +111,7 @@ impl Choice {
     }
 }
 
-impl View<'_> {
+impl View {
     /// The lines of a screen of `width` by `height`.
     pub(super) fn lines(
         &self,
@@ -123,7 +123,7 @@ impl View<'_> {
         let mut lines = vec![(Style::Heading, self.title())];
         lines.extend(self.troubles().into_iter().map(|trouble| (Style::Trouble, trouble)));
         let list_at = lines.len().min(height.saturating_sub(1));
-        if let Some(last) = self.last {
+        if let Some(last) = &self.last {
             lines.extend(self.totals(last).map(|line| (Style::Plain, line)));
             lines.extend(held_back(last).map(|line| (Style::Plain, line)));
             let deferred =
@@ -159,7 +159,7 @@ impl View<'_> {
     fn problems_and_advice(&self, width: usize, rows_max: usize) -> Vec<(Style, String)> {
         let width = if self.is_printed { usize::MAX } else { width.max(1) };
         let mut rows = Vec::new();
-        for (style, text) in [(Style::Trouble, self.problems), (Style::Plain, self.advice)] {
+        for (style, text) in [(Style::Trouble, &self.problems), (Style::Plain, &self.advice)] {
             for line in text.lines() {
                 let chars: Vec<char> = line.chars().collect();
                 rows.extend(chars.chunks(width).map(|row| (style, String::from_iter(row))));
@@ -211,8 +211,8 @@ impl View<'_> {
 
     fn number(&self, tube: &str, key: &str) -> Option<u64> {
         match key {
-            THROUGHPUT => self.last?.throughput(tube, self.before?),
-            _ => self.last?.tubes.get(tube)?.text(key).parse().ok(),
+            THROUGHPUT => self.last.as_ref()?.throughput(tube, self.before.as_ref()?),
+            _ => self.last.as_ref()?.tubes.get(tube)?.text(key).parse().ok(),
         }
     }
 
@@ -225,7 +225,7 @@ impl View<'_> {
     }
 
     fn title(&self) -> String {
-        let Some(last) = self.last else { return format!("{}: no answer yet", self.address) };
+        let Some(last) = &self.last else { return format!("{}: no answer yet", self.address) };
         let server = &last.server;
         let up = server.number("uptime");
         let (days, hours, minutes) = (up / 86_400, up / 3600 % 24, up / 60 % 60);
@@ -239,14 +239,14 @@ impl View<'_> {
     /// What a person should look at first.
     fn troubles(&self) -> Vec<String> {
         let mut troubles = Vec::new();
-        if let Some(failure) = self.failure {
-            let silent = self.last.map_or(Duration::ZERO, |last| self.now.saturating_sub(last.at));
-            troubles.push(match self.last {
-                Some(_) => format!("no answer for {} s: {failure}", silent.as_secs()),
-                None => failure.to_owned(),
+        if let Some(failure) = &self.failure {
+            let silent = |last: &Figures| self.now.saturating_sub(last.at).as_secs();
+            troubles.push(match &self.last {
+                Some(last) => format!("no answer for {} s: {failure}", silent(last)),
+                None => failure.clone(),
             });
         }
-        let Some(last) = self.last else { return troubles };
+        let Some(last) = &self.last else { return troubles };
         let server = &last.server;
         troubles.extend(last.is_stale.then(|| STALE.to_owned()));
         if server.text("draining") == "true" {
@@ -263,7 +263,7 @@ impl View<'_> {
     fn totals(&self, last: &Figures) -> [String; 3] {
         let server = &last.server;
         let of = |key: &str| server.number(key);
-        let rate = |key: &str| match self.before {
+        let rate = |key: &str| match &self.before {
             Some(before) if last.at > before.at => {
                 let more = of(key).saturating_sub(before.server.number(key));
                 format!("{:.0}", more as f64 / (last.at - before.at).as_secs_f64())
@@ -434,10 +434,10 @@ mod tests {
     fn the_screen_fits_and_shows_troubles_first_and_full_tubes_next() {
         let (last, before) = (figures(12, 250), figures(10, 50));
         let view = View {
-            address: "host:11300",
+            address: "host:11300".to_owned(),
             now: last.at,
-            last: Some(&last),
-            before: Some(&before),
+            last: Some(last),
+            before: Some(before),
             ..View::default()
         };
         let lines = view.lines(&Choice::new(), (80, 24));
@@ -458,7 +458,7 @@ mod tests {
     #[test]
     fn a_long_list_of_problems_is_wrapped_and_leaves_space_for_tubes() {
         let (last, problems) = (figures(12, 250), format!("\n{}end", "x".repeat(80)).repeat(9));
-        let view = View { last: Some(&last), problems: &problems, ..View::default() };
+        let view = View { last: Some(last), problems, ..View::default() };
         let lines = view.lines(&Choice::new(), (80, 24));
         let text = text(&lines);
         assert_eq!((text.len(), text[4], text[10]), (24, "end", MORE));
@@ -472,7 +472,7 @@ mod tests {
             let fields = Fields::read(&format!("current-jobs-ready: 1\nhead-wait: {wait}\n"));
             last.tubes.insert(tube.to_owned(), fields);
         }
-        let view = View { address: "host:11300", last: Some(&last), ..View::default() };
+        let view = View { address: "host:11300".to_owned(), last: Some(last), ..View::default() };
         let lines = view.lines(&Choice::new(), (80, 24));
         let rows: Vec<_> =
             text(&lines).into_iter().skip_while(|line| !line.starts_with("TUBE")).collect();
@@ -484,7 +484,7 @@ mod tests {
     #[test]
     fn tubes_are_sorted_and_filtered_by_keys() {
         let last = figures(12, 250);
-        let view = View { address: "host:11300", last: Some(&last), ..View::default() };
+        let view = View { address: "host:11300".to_owned(), last: Some(last), ..View::default() };
         let mut choice = Choice::new();
         "n/-2".chars().for_each(|key| choice.key(key));
         choice.is_typing = false;
@@ -510,7 +510,7 @@ mod tests {
             }
         };
         let (last, before, mut choice) = (look(3), look(1), Choice::new());
-        let view = View { last: Some(&last), before: Some(&before), ..View::default() };
+        let view = View { last: Some(last.clone()), before: Some(before), ..View::default() };
         let mut rows_after = |key| {
             choice.key(key);
             let short = |row: String| format!("{} {}", row[..20].trim_end(), row[64..72].trim());
@@ -524,7 +524,7 @@ mod tests {
     fn on_a_wide_screen_numbers_stay_near_the_names() {
         let mut last = figures(12, 250);
         last.tubes.retain(|name, _| name.starts_with("tube-"));
-        let view = View { address: "host:11300", last: Some(&last), ..View::default() };
+        let view = View { address: "host:11300".to_owned(), last: Some(last), ..View::default() };
         let lines = view.lines(&Choice::new(), (200, 24));
         let row = lines.iter().find(|(_, line)| line.starts_with("tube-06"));
         assert_eq!(row.map(|(_, line)| line.len()), Some(90));
@@ -533,11 +533,11 @@ mod tests {
     #[test]
     fn a_server_that_is_silent_is_the_first_trouble() {
         let last = figures(12, 250);
-        let failure = Some("timed out");
-        let (address, now) = ("host:11300", Duration::from_secs(30));
-        let view = View { address, now, last: Some(&last), failure, ..View::default() };
+        let failure = Some("timed out".to_owned());
+        let (address, now) = ("host:11300".to_owned(), Duration::from_secs(30));
+        let view = View { address, now, last: Some(last), failure, ..View::default() };
         assert_eq!(view.lines(&Choice::new(), (80, 24))[1].1, "no answer for 18 s: timed out");
-        let view = View { address, now, failure, ..View::default() };
+        let view = View { last: None, ..view };
         assert_eq!(text(&view.lines(&Choice::new(), (80, 24)))[1], "timed out");
     }
 }
