@@ -1,11 +1,12 @@
 //! Why a server ends by itself.
 
 use std::io;
+use std::path::PathBuf;
 
 use tokio::task::JoinError;
 
-use super::listener::{BindError, PortsError};
 use beanpole_raft::{Ended, OpenError, StartError};
+use beanpole_wal::error::StorageError;
 
 /// What fails if the admin socket cannot be opened.
 pub(super) const OPEN_SOCKET: &str = "open admin.sock in the data directory";
@@ -44,6 +45,33 @@ pub enum ServerError {
     },
 }
 
+/// An address cannot be bound.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// The host name cannot be resolved.
+    #[error("getaddrinfo(): {host}: {source}")]
+    Resolve {
+        /// The name.
+        host: String,
+        /// The resolver's error.
+        source: io::Error,
+    },
+    /// The address is in use, or belongs to another machine.
+    #[error("bind(): {address}: {source}")]
+    Bind {
+        /// The address.
+        address: String,
+        /// The kernel's error.
+        source: io::Error,
+    },
+    /// The path of the Unix socket is taken by a file of another kind.
+    #[error("{0} exists and is not a socket")]
+    NotASocket(PathBuf),
+    /// The service manager passed something other than a listening stream socket.
+    #[error("inherited socket: {0}")]
+    Inherited(io::Error),
+}
+
 impl From<Ended> for ServerError {
     fn from(ended: Ended) -> Self {
         match ended {
@@ -53,12 +81,9 @@ impl From<Ended> for ServerError {
     }
 }
 
-impl From<PortsError> for ServerError {
-    fn from(error: PortsError) -> Self {
-        match error {
-            PortsError::Bind(error) => Self::Bind(error),
-            PortsError::Directory(error) => Self::Start(OpenError::from(error).into()),
-        }
+impl From<StorageError> for ServerError {
+    fn from(error: StorageError) -> Self {
+        Self::Start(OpenError::from(error).into())
     }
 }
 

@@ -33,8 +33,8 @@ impl Server {
         Self {
             control,
             board,
-            client_address: ports.client_address(),
-            member_address: ports.member_address(),
+            client_address: ports.plain.name().to_owned(),
+            member_address: ports.members.as_ref().map(|port| port.local_addr().to_string()),
             task: Some(task::spawn(lifecycle.run(ports))),
         }
     }
@@ -79,11 +79,6 @@ impl Server {
         self.until(Stage::Ready).await
     }
 
-    /// Like [`Self::until_ready`], but only until the server answers admin requests, which needs no quorum.
-    pub(super) async fn until_administrable(&mut self) -> Result<(), ServerError> {
-        self.until(Stage::Joining).await
-    }
-
     /// Refuses all further puts. It has no effect while the server waits to become a member.
     pub fn drain(&self) {
         self.control.drain.notify_one();
@@ -108,7 +103,7 @@ impl Server {
         self.ended().await
     }
 
-    async fn until(&mut self, stage: Stage) -> Result<(), ServerError> {
+    pub(super) async fn until(&mut self, stage: Stage) -> Result<(), ServerError> {
         let reached = self.reached(stage);
         tokio::select! {
             biased;

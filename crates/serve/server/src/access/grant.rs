@@ -17,7 +17,7 @@ use beanpole_system::throttle::Throttle;
 const LISTED_BYTES_MAX: usize = 2048;
 
 /// What somebody may do. It changes when the file does.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Access {
     name: String,
     rights: RwLock<Rights>,
@@ -38,11 +38,7 @@ impl Access {
             name: name.to_owned(),
             work_scope: RwLock::new(rights.work_scope()),
             rights: RwLock::new(rights),
-            losses: watch::Sender::new(()),
-            was_used: AtomicBool::new(false),
-            refused: AtomicU64::new(0),
-            is_revoked: AtomicBool::new(false),
-            log: Throttle::default(),
+            ..Self::default()
         })
     }
 

@@ -95,20 +95,17 @@ impl Names {
     ///
     /// [`NamesError`].
     pub fn open(path: &Path) -> Result<Self, NamesError> {
-        let read = read(path)?.into_iter();
-        let entries = read.map(|(name, (proof, rights))| {
-            let access = Access::new(&name, rights);
-            (name, Entry { proof, access })
-        });
-        Ok(Self {
+        let names = Self {
             path: path.to_owned(),
-            entries: RwLock::new(entries.collect()),
+            entries: RwLock::default(),
             declared: RwLock::default(),
             replicated: RwLock::default(),
             book: watch::Sender::new(None),
             is_issuing: AtomicBool::new(false),
             has_reload_failed: AtomicBool::new(false),
-        })
+        };
+        names.reload()?;
+        Ok(names)
     }
 
     /// Reads the file again. Returns whether anything has changed. Who loses a right, or whose token is not in the

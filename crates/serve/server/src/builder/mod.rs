@@ -12,6 +12,7 @@ use socket2::Socket;
 
 pub use self::error::BuildError;
 use crate::error::ServerError;
+use crate::lifecycle::Stage;
 use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Machine};
 use crate::server::Server;
@@ -151,12 +152,10 @@ impl ServerBuilder {
     ///
     /// tokio panics if the runtime was built without I/O or timers.
     pub async fn start(self) -> Result<Server, BuildError> {
-        let is_member = self.settings.cluster.is_some();
+        // A member answers admin requests without a quorum, and may need them to get one.
+        let stage = if self.settings.cluster.is_some() { Stage::Joining } else { Stage::Ready };
         let mut server = self.bind().await?.spawn();
-        match is_member {
-            true => server.until_administrable().await?,
-            false => server.until_ready().await?,
-        }
+        server.until(stage).await?;
         Ok(server)
     }
 

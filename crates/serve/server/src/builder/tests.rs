@@ -6,7 +6,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader
 use tokio::net::{TcpStream, UnixStream};
 
 use super::*;
-use crate::listener::BindError;
+use crate::error::BindError;
 use beanpole_link::Secret;
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_raft::Timing;

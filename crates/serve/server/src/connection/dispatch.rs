@@ -35,11 +35,11 @@ pub(super) fn dispatch(
     if let Request::Command(command) = &request
         && !command.is_read()
     {
-        match pipeline.authorize(command, server.local()) {
+        match pipeline.authorize(command, &server.local) {
             Decision::Allowed => {}
             Decision::Refused(reply) => {
-                pipeline.take_key();
-                pipeline.answer(reply, None, server.local());
+                pipeline.key = None;
+                pipeline.answer(reply, None, &server.local);
                 return Dispatched::Accepted;
             }
             Decision::Open(open) => need = Some(open),
@@ -53,7 +53,7 @@ pub(super) fn dispatch(
             PutVerdict::TooEarly => return Dispatched::TooEarly(request),
             PutVerdict::Waits => return Dispatched::WaitsForMemory(request),
             PutVerdict::Refused(reply) => {
-                refuse_put(server, pipeline, reply);
+                pipeline.refused_put(reply, &server.local);
                 return Dispatched::Accepted;
             }
             PutVerdict::Admitted => {}
@@ -79,21 +79,16 @@ pub(super) fn dispatch_predicted(
 ) -> bool {
     let name = command.name();
     if !pipeline.may_answer_early()
-        || !matches!(pipeline.authorize(&command, server.local()), Decision::Allowed)
+        || !matches!(pipeline.authorize(&command, &server.local), Decision::Allowed)
     {
         return false;
     }
     let Ok(action) = Action::try_from(command) else { return false };
     let session = server.session(pipeline.connection());
     let op = server.if_early(|queue| {
-        pipeline.predicted_op((name, &action), predicted, (queue, session), server.local())
+        pipeline.predicted_op((name, &action), predicted, (queue, session), &server.local)
     });
     op.map(|op| server.submit(op)).is_some()
-}
-
-/// Refuses a put that was read completely. Its connection still counts as a producer.
-pub(super) fn refuse_put(server: &ServerContext, pipeline: &mut Pipeline, reply: Reply) {
-    pipeline.refused_put(reply, server.local());
 }
 
 /// The action that ends a session. `by_client` is false if the server ends it.
@@ -169,7 +164,7 @@ impl Dispatcher<'_> {
     /// Submits the op of a command. A put has already been admitted.
     fn op(&mut self, name: CommandName, mut action: Action) {
         if let Action::Put { body, key, .. } = &mut action {
-            let own = self.pipeline.take_key();
+            let own = self.pipeline.key.take();
             let owner = |key: &str| self.pipeline.authorizer()?.owner_of(key);
             *key = own.map(|own| Box::new(own.hashes(owner(own.key.as_str()), body)));
         }
@@ -208,9 +203,7 @@ impl Dispatcher<'_> {
         }
         if let Some(op) = early.or_else(|| pipeline.op(name, action, need.take(), is_empty_poll)) {
             server.submit(op);
-            if let Some(identity) = pipeline.identity_op() {
-                server.submit(identity);
-            }
+            server.submit_all(pipeline.identity_op());
         }
     }
 
@@ -228,19 +221,19 @@ impl Dispatcher<'_> {
 
     fn refuse(&mut self, refusal: Refusal) {
         // The refused input may be the put that the key was for, and the next put must not inherit it.
-        self.pipeline.take_key();
-        self.server.local().refusals.report_input(refusal);
+        self.pipeline.key = None;
+        self.server.local.refusals.report_input(refusal);
         match refusal {
             Refusal::OutOfMemory => {
-                self.server.admission().refuse_for_connections(self.server.uptime());
-                refuse_put(self.server, self.pipeline, refusal.reply());
+                self.server.admission.refuse_for_connections(self.server.uptime());
+                self.pipeline.refused_put(refusal.reply(), &self.server.local);
             }
-            Refusal::ExpectedCrlf => refuse_put(self.server, self.pipeline, refusal.reply()),
+            Refusal::ExpectedCrlf => self.pipeline.refused_put(refusal.reply(), &self.server.local),
             other => self.answer(other.reply(), other.counts()),
         }
     }
 
     fn answer(&mut self, reply: Reply, counts: Option<CommandName>) {
-        self.pipeline.answer(reply, counts, self.server.local());
+        self.pipeline.answer(reply, counts, &self.server.local);
     }
 }

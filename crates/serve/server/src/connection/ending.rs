@@ -21,9 +21,7 @@ impl Connection {
             || state.parked.as_ref().is_some_and(|parked| brings_job(&parked.request));
         let is_waiting = state.pipeline.is_waiting() || is_overdue && awaits_job;
         state.receipts.input_ended(is_waiting);
-        if let Some(op) = state.pipeline.half_close() {
-            self.server.submit(op);
-        }
+        self.server.submit_all(state.pipeline.half_close());
     }
 
     /// Ends the session of a client that is gone.
@@ -40,12 +38,12 @@ impl Connection {
         let end = self.end_action(&state, !by_server);
         server.end_session(state.pipeline.end(end));
         if !state.opened && !state.is_trunk {
-            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
+            server.local.unopened.fetch_sub(1, Ordering::Relaxed);
         }
         if (!state.pipeline.is_numbered() || state.turned_down) && !state.is_trunk {
-            server.local().never_opened.fetch_add(1, Ordering::Relaxed);
+            server.local.never_opened.fetch_add(1, Ordering::Relaxed);
         }
-        state.pipeline.forget_refused(server.local());
+        state.pipeline.forget_refused(&server.local);
         state.charge.end(&server.clients);
     }
 

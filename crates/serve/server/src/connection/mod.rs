@@ -170,19 +170,9 @@ impl Connection {
         }
     }
 
-    /// Its number, which is unique in this incarnation of the member.
-    fn number(&self) -> ConnectionNumber {
-        self.number
-    }
-
     /// Runs `work` under the lock. It must be short, and lock no other connection.
     fn with_state<R>(&self, work: impl FnOnce(&mut ConnectionState) -> R) -> R {
         work(&mut self.state.lock())
-    }
-
-    /// The context that all connections share.
-    fn server(&self) -> &Arc<ServerContext> {
-        &self.server
     }
 
     /// Returns a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
@@ -208,7 +198,7 @@ impl Connection {
             }
             state.pipeline.sent(count);
             if let Some((name, read_at)) = state.timed.take() {
-                self.server.local().time(name, self.server.uptime().saturating_sub(read_at));
+                self.server.local.time(name, self.server.uptime().saturating_sub(read_at));
             }
         }
     }
@@ -222,21 +212,6 @@ impl Connection {
     /// Why the connection has ended, if it has.
     fn end(&self) -> Option<End> {
         self.broken.get().copied()
-    }
-
-    /// Completes when the task was woken. Cancel-safe.
-    async fn woken(&self) {
-        self.wake.woken().await;
-    }
-
-    /// Completes when the socket is ready. Cancel-safe.
-    async fn ready(&self, interest: Interest) -> io::Result<()> {
-        self.stream.ready(interest).await.map(drop)
-    }
-
-    /// Reads once from the socket, without waiting. Returns true at the end of the input.
-    fn read_some(&self, buffer: &mut BytesMut) -> io::Result<bool> {
-        Ok(matches!(self.read(buffer, self.read_bytes_max())?, Woken::InputEnded))
     }
 
     /// Writes without blocking. Returns how many bytes the socket accepted.
@@ -256,11 +231,6 @@ impl Connection {
         written
     }
 
-    /// Whether the stream still buffers written bytes that the socket has not accepted.
-    fn has_unsent(&self) -> bool {
-        self.stream.has_unsent()
-    }
-
     /// Whether the client can get no more replies.
     fn is_broken(&self) -> bool {
         self.broken.get().is_some()
@@ -273,8 +243,8 @@ impl Connection {
         let mut decoder = CommandDecoder::new(server.job_size_max());
         let mut input = Input::Open;
         loop {
-            if let Some(end) = self.broken.get() {
-                return Served::Ended(*end);
+            if let Some(end) = self.end() {
+                return Served::Ended(end);
             }
             if server.is_stopping() {
                 input = Input::Ended;
@@ -308,8 +278,8 @@ impl Connection {
             if let Some(ask) = asked {
                 server.want_read(self.number, ask);
             }
-            if let Some(end) = self.broken.get() {
-                return Served::Ended(*end);
+            if let Some(end) = self.end() {
+                return Served::Ended(end);
             }
             if self.is_finished(input) {
                 let end = if server.is_stopping() { End::Stopped } else { End::Left };
@@ -363,7 +333,7 @@ impl Connection {
                 let read_at = server.uptime().saturating_sub(waited);
                 state.timed = Some((command.name(), read_at));
             }
-            let begun = || wait.unwrap_or_else(|| server.admission().begin_wait(server.uptime()));
+            let begun = || wait.unwrap_or_else(|| server.admission.begin_wait(server.uptime()));
             if !self.has_room_for(&mut state, &request) {
                 state.parked = Some(Parked { request, wait: begun(), retry_after: None });
                 return true;
@@ -380,7 +350,7 @@ impl Connection {
                         state.parked = Some(Parked { request, wait, retry_after: Some(WAIT_MAX) });
                         return true;
                     }
-                    None => dispatch::refuse_put(server, &mut state.pipeline, Reply::OutOfMemory),
+                    None => state.pipeline.refused_put(Reply::OutOfMemory, &server.local),
                 },
                 Dispatched::Quit => {
                     buffer.clear();
@@ -402,7 +372,7 @@ impl Connection {
 
     /// Parks a put until there is memory. Returns `None` if it has waited too long.
     fn wait_on(&self, wait: Option<PutWait>) -> Option<PutWait> {
-        let admission = self.server.admission();
+        let admission = &self.server.admission;
         let wait = admission.wait_on(self.server.uptime(), wait)?;
         admission.park(&self.wake);
         Some(wait)
@@ -426,7 +396,7 @@ impl Connection {
         let state = self.state.lock();
         let waits = state.pipeline.is_waiting() && state.pipeline.output().is_empty();
         let is_idle = state.pipeline.is_idle() && (state.parked.is_none() || is_stopping);
-        input != Input::Open && (is_idle || (is_stopping && waits)) && !self.has_unsent()
+        input != Input::Open && (is_idle || (is_stopping && waits)) && !self.stream.has_unsent()
     }
 
     /// Waits for an event, and reads if there is input. It detects a disconnect even while reading is paused, because
@@ -527,8 +497,7 @@ impl Client for Connection {
         if self.is_broken() {
             return false;
         }
-        let ops = state.pipeline.outcome(outcome, self.server.local());
-        ops.into_iter().for_each(|op| self.server.submit(op));
+        self.server.submit_all(state.pipeline.outcome(outcome, &self.server.local));
         if state.pipeline.is_waiting() {
             state.timed = None;
         }
@@ -537,18 +506,13 @@ impl Client for Connection {
 
     fn sequenced(&self, _: ConnectionNumber) -> bool {
         let mut state = self.state.lock();
-        state
-            .pipeline
-            .sequenced(self.server.local())
-            .into_iter()
-            .for_each(|op| self.server.submit(op));
+        self.server.submit_all(state.pipeline.sequenced(&self.server.local));
         !std::mem::replace(&mut state.touched, true)
     }
 
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: ReadId) -> bool {
         let mut state = self.state.lock();
-        let ops = state.pipeline.answer_or_send_op(queue, context, ask);
-        ops.into_iter().for_each(|op| self.server.submit(op));
+        self.server.submit_all(state.pipeline.answer_or_send_op(queue, context, ask));
         if !state.pipeline.answer_reads(queue, context, ask) {
             self.server.lists.park(&self.wake);
         }
@@ -562,7 +526,7 @@ impl Client for Connection {
         if !holds_overdue {
             state.liveness.stop(self.stream.socket());
         } else if state.liveness.is_silent(self.stream.socket()) {
-            state.pipeline.give_up_overdue().into_iter().for_each(|op| self.server.submit(op));
+            self.server.submit_all(state.pipeline.give_up_overdue());
         }
     }
 
@@ -573,7 +537,7 @@ impl Client for Connection {
             self.send(&mut state);
         }
         self.count(&mut state);
-        let is_sent = state.pipeline.output().is_empty() && !self.has_unsent();
+        let is_sent = state.pipeline.output().is_empty() && !self.stream.has_unsent();
         if state.asleep || self.is_broken() || !is_sent {
             state.asleep = false;
             self.wake.wake();

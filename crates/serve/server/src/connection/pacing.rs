@@ -84,7 +84,7 @@ impl Connection {
             return;
         }
         if is_first && charge.claim.transit().is_overrun(self.job_bytes()) {
-            self.server.local().refusals.count(Cause::Connections, None);
+            self.server.local.refusals.count(Cause::Connections, None);
             return self.cut();
         }
         // Charged at once, because the same batch may have jobs for many others.
@@ -103,7 +103,7 @@ impl Connection {
         while !self.server.clients.transit().has_line() {
             tokio::time::sleep(STALL_MAX).await;
         }
-        self.server.local().refusals.count(Cause::Connections, None);
+        self.server.local.refusals.count(Cause::Connections, None);
         self.cut();
     }
 

@@ -21,7 +21,7 @@ const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves a client until it disconnects, in plaintext or with TLS.
 pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: Option<&TlsConfig>) {
-    let refusals = &server.local().refusals;
+    let refusals = &server.local.refusals;
     if server.turns_away() {
         refusals.report(Cause::Unavailable, None, None);
         return;
@@ -55,8 +55,8 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
     let authorizer = access.clone().map(Authorizer::new);
     let connection = Arc::new(Connection::new(number, stream, Arc::clone(&server), authorizer));
     clients.add(number, Arc::clone(&connection) as _);
-    server.local().accepted.fetch_add(1, Ordering::Relaxed);
-    server.local().unopened.fetch_add(1, Ordering::Relaxed);
+    server.local.accepted.fetch_add(1, Ordering::Relaxed);
+    server.local.unopened.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(connection = number.0, "connected");
     let mut serving = pin!(serve_to_the_end(&server, &connection, access, input));
     let end = match lost {
@@ -86,7 +86,7 @@ async fn serve_to_the_end(
         Served::Ended(end) => end,
         Served::BecomesTrunk(rest) => {
             // `stats` counts the sessions of a trunk as connections, but not the trunk itself.
-            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
+            server.local.unopened.fetch_sub(1, Ordering::Relaxed);
             connection.with_state(|state| state.is_trunk = true);
             let trunk = Arc::new(Trunk::new(Arc::clone(connection), contact.unwrap_or_else(open)));
             trunk.serve(rest).await
@@ -96,7 +96,7 @@ async fn serve_to_the_end(
 
 /// Performs the TLS handshake. Returns false if it fails or times out, or if the client gives up before its turn.
 async fn encrypt(stream: &mut Stream, config: &TlsConfig, server: &ServerContext) -> bool {
-    let (address, refusals) = (stream.peer(), &server.local().refusals);
+    let (address, refusals) = (stream.peer(), &server.local.refusals);
     let handshake = async {
         match server.handshakes.admit(stream).await {
             true => Some(config.accept(stream).await),

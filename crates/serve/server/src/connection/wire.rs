@@ -14,9 +14,10 @@ const CRLF: &[u8] = b"\r\n";
 const FRAME_HEAD_BYTES: usize = 64;
 
 /// How a pipeline encodes its replies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Wire {
     /// A plain connection.
+    #[default]
     Plain,
     /// A channel of a trunk. Its commands have numbers, which are in the replies.
     Channel {

@@ -58,11 +58,6 @@ impl Authenticator {
         Self { names, denials: Semaphore::new(DENIALS_MAX), log: Throttle::default() }
     }
 
-    /// How many commands were refused for lack of permission, by client name.
-    pub(crate) fn refused(&self) -> Vec<(String, u64)> {
-        self.names.refused()
-    }
-
     /// Waits for a client's first bytes. Returns its permissions, and the input that belongs to its commands. Returns
     /// `None` if its token or certificate is refused or the connection fails.
     pub(crate) async fn greet(

@@ -200,14 +200,12 @@ impl Clients {
         let clients = self.by_number.lock().len() as u64;
         let count = clients.saturating_sub(self.channels.load(Ordering::Relaxed));
         let is_crowded = (count + 1) * CONNECTION_BYTES > self.memory.connections.limit;
-        if is_crowded && !self.is_crowd_logged.swap(true, Ordering::Relaxed) {
+        let was_crowded = self.is_crowd_logged.swap(is_crowded, Ordering::Relaxed);
+        if is_crowded && !was_crowded {
             tracing::warn!(
                 count,
                 "no memory for more connections: new ones are closed. Raise --memory"
             );
-        }
-        if !is_crowded {
-            self.is_crowd_logged.store(false, Ordering::Relaxed);
         }
         is_crowded
     }

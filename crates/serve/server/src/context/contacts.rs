@@ -87,12 +87,8 @@ impl Contacts {
     /// The open trunks whose report is wanted.
     pub(crate) fn agents(&self, is_wanted: fn(&[u64]) -> bool) -> Vec<AgentLink> {
         let mut agents = Vec::new();
-        for ((token, address), host) in &*self.hosts.lock() {
-            let link = |unreached: &Vec<u64>| AgentLink {
-                token: token.clone(),
-                address: address.clone().unwrap_or_default(),
-                unreached: unreached.clone(),
-            };
+        for (key, host) in &*self.hosts.lock() {
+            let link = |unreached: &Vec<u64>| AgentLink::new(key, unreached.clone());
             agents.extend(host.lock().trunks.values().filter(|it| is_wanted(it)).map(link));
         }
         agents
@@ -102,13 +98,7 @@ impl Contacts {
     pub(crate) fn expired_agents(&self) -> Vec<AgentLink> {
         let hosts = self.hosts.lock();
         let expired = hosts.iter().filter(|(_, host)| !host.lock().expired_trunks.is_empty());
-        expired
-            .map(|((token, address), _)| AgentLink {
-                token: token.clone(),
-                address: address.clone().unwrap_or_default(),
-                unreached: Vec::new(),
-            })
-            .collect()
+        expired.map(|(key, _)| AgentLink::new(key, Vec::new())).collect()
     }
 
     /// Notes that the holder of `token` has asked for the members. A trunk from any address counts as its own, because
@@ -131,13 +121,7 @@ impl Contacts {
     pub(crate) fn agents_without_trunk(&self, own: u64) -> Vec<AgentLink> {
         let (hosts, now) = (self.hosts.lock(), since_boot());
         let cut_off = hosts.iter().filter(|(_, host)| host.lock().polls.is_cut_off(now));
-        cut_off
-            .map(|((token, address), _)| AgentLink {
-                token: token.clone(),
-                address: address.clone().unwrap_or_default(),
-                unreached: vec![own],
-            })
-            .collect()
+        cut_off.map(|(key, _)| AgentLink::new(key, vec![own])).collect()
     }
 
     fn host(&self, key: ClientKey) -> Arc<Mutex<Host>> {
@@ -168,6 +152,12 @@ impl Contacts {
         });
         let listed = hosts.range(after..).filter(|(key, _)| *key != after).take(count);
         listed.map(|(key, host)| host.lock().status(key, now, unix)).collect()
+    }
+}
+
+impl AgentLink {
+    fn new((token, address): &ClientKey, unreached: Vec<u64>) -> Self {
+        Self { token: token.clone(), address: address.clone().unwrap_or_default(), unreached }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use beanpole_protocol::CommandName;
+use beanpole_protocol::{CommandName, TubeName};
 
 use beanpole_metrics::RefusalCounters;
 use beanpole_queue::Counters;
@@ -28,7 +28,8 @@ pub(crate) struct LocalCounters {
     pub backed_up_at_ms: AtomicU64,
     /// Refused commands and connections.
     pub refusals: RefusalCounters,
-    refused_producers: AtomicU64,
+    /// Open connections whose puts were all refused: beanstalkd counts them as producers, too.
+    pub refused_producers: AtomicU64,
     command_times: [Histogram; COMMANDS],
     /// The queue's counters when this process started serving.
     start: OnceLock<Counters>,
@@ -81,19 +82,10 @@ impl LocalCounters {
         self.commands[name as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a connection whose first put was refused: beanstalkd counts it as a producer, too.
-    pub(crate) fn remember_refused_producer(&self) {
-        self.refused_producers.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Stops counting such a connection: it has left, or the queue counts it because a put was accepted.
-    pub(crate) fn forget_refused_producer(&self) {
-        self.refused_producers.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    /// Open connections whose puts were all refused.
-    pub(crate) fn refused_producers(&self) -> u64 {
-        self.refused_producers.load(Ordering::Relaxed)
+    /// The connections without a session that use and watch `tube`. A connection gets its session with its first op.
+    /// Until then, it uses and watches `default`.
+    pub(crate) fn unopened_on(&self, tube: &TubeName) -> u64 {
+        if *tube == TubeName::default_tube() { self.unopened.load(Ordering::Relaxed) } else { 0 }
     }
 
     /// Records the latency of a command.
@@ -111,11 +103,5 @@ impl LocalCounters {
     /// How often [`count`](Self::count) was called for `name`.
     pub(crate) fn counted(&self, name: CommandName) -> u64 {
         self.commands[name as usize].load(Ordering::Relaxed)
-    }
-}
-
-impl Default for LocalCounters {
-    fn default() -> Self {
-        Self::new()
     }
 }

@@ -24,7 +24,7 @@ mod views;
 mod wake;
 
 pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
-pub(crate) use authenticator::{Admitted, Authenticator, first_line};
+pub(crate) use authenticator::{Admitted, first_line};
 pub(crate) use clients::{
     CHANNEL_BYTES, CONNECTION_BYTES, Client, Clients, TRUNK_OUTPUT_BYTES_MAX,
 };

@@ -241,10 +241,11 @@ fn job_and_command_lines(yaml: &mut Yaml, state: &Counters, local: &LocalCounter
 fn connection_lines(yaml: &mut Yaml, state: &Counters, context: &ReadContext<'_>) {
     let unopened = context.local.unopened.load(Ordering::Relaxed);
     let never_opened = context.local.never_opened.load(Ordering::Relaxed);
+    let refused_producers = context.local.refused_producers.load(Ordering::Relaxed);
     yaml.line("max-job-size", context.facts.settings.job_size_max)
         .line("current-tubes", state.current_tubes)
         .line("current-connections", state.current_connections + unopened)
-        .line("current-producers", state.current_producers + context.local.refused_producers())
+        .line("current-producers", state.current_producers + refused_producers)
         .line("current-workers", state.current_workers)
         .line("current-waiting", state.current_waiting)
         .line("total-connections", state.total_connections + unopened + never_opened);
@@ -293,11 +294,7 @@ pub(crate) fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
 
 /// The YAML of `stats-tube`.
 pub(crate) fn tube_stats(stats: &TubeStats, context: &ReadContext<'_>) -> Bytes {
-    // A connection gets its session with its first op. Until then, it uses and watches `default`.
-    let unopened = match stats.name == TubeName::default_tube() {
-        true => context.local.unopened.load(Ordering::Relaxed),
-        false => 0,
-    };
+    let unopened = context.local.unopened_on(&stats.name);
     let mut yaml = Yaml::new();
     yaml.name("name", &stats.name, context.facts)
         .line("current-jobs-urgent", stats.current_jobs_urgent)

@@ -30,8 +30,7 @@ use beanpole_finished::Position;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
-    SessionId,
+    Action, ConnectionNumber, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue, SessionId,
 };
 use beanpole_raft::{
     Administration, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope,
@@ -58,14 +57,16 @@ const SPACE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// What all connections of a member share.
 pub(crate) struct ServerContext {
     incarnation: Arc<OwnIncarnation>,
-    lease: Arc<Lease>,
+    pub(crate) lease: Arc<Lease>,
     pub(crate) facts: MemberFacts,
     pub(crate) memory: Arc<Memory>,
-    admission: Admission,
+    /// Decides which puts are accepted.
+    pub(crate) admission: Admission,
     outbox: Arc<Outbox>,
     reads: Arc<ReadRequests>,
     state: Weak<SharedState>,
-    local: LocalCounters,
+    /// The counters that are local to this member, and not replicated.
+    pub(crate) local: LocalCounters,
     /// The permits for lists of tubes.
     pub(crate) lists: Arc<Lists>,
     /// The file descriptors for clients.
@@ -143,16 +144,6 @@ impl ServerContext {
         }
     }
 
-    /// The counters that are local to this member, and not replicated.
-    pub(crate) fn local(&self) -> &LocalCounters {
-        &self.local
-    }
-
-    /// Records the queue's counters at the time when the server starts serving, as the baseline for `stats`.
-    pub(crate) fn count_from(&self, state: Counters) {
-        self.local.begin(state);
-    }
-
     /// The largest body of a put, bytes.
     pub(crate) fn job_size_max(&self) -> u32 {
         self.facts.settings.job_size_max
@@ -202,7 +193,7 @@ impl ServerContext {
     }
 
     /// Keeps [`Self::views`] up to date. Never completes.
-    pub(crate) async fn follow_cluster(&self, member: Administration) {
+    pub(crate) async fn follow_cluster(self: Arc<Self>, member: Administration) {
         let all = vec![TubePattern::new("*").expect("it is a pattern")];
         loop {
             let (usable, workable) = (all.clone(), all.clone());
@@ -241,6 +232,11 @@ impl ServerContext {
         self.outbox.push(op);
     }
 
+    /// Submits `ops` in their order.
+    pub(crate) fn submit_all(&self, ops: impl IntoIterator<Item = Op>) {
+        ops.into_iter().for_each(|op| self.submit(op));
+    }
+
     /// Requests a read index from the leader for the reads of `connection`.
     pub(crate) fn want_read(&self, connection: ConnectionNumber, (ask, scope): (ReadId, Scope)) {
         self.reads.push(connection, ask, scope);
@@ -249,16 +245,6 @@ impl ServerContext {
     /// Whether this member has a valid lease, so that clients may be answered.
     pub(crate) fn may_answer(&self) -> bool {
         self.lease.state() == LeaseState::Valid
-    }
-
-    /// Whether this member has given up its leadership, because its disk is stalled.
-    pub(crate) fn is_overtaken(&self) -> bool {
-        self.lease.is_overtaken()
-    }
-
-    /// Whether ops are applied without delay, and not blocked on a quorum or on the disk.
-    pub(crate) fn keeps_up(&self) -> bool {
-        self.lease.keeps_up()
     }
 
     /// Whether the server is stopping.
@@ -312,18 +298,13 @@ impl ServerContext {
     }
 
     /// Wakes the connections that wait whenever memory is freed, and returns what none needs. Never completes.
-    pub(crate) async fn admit(&self) {
+    pub(crate) async fn admit(self: Arc<Self>) {
         tokio::select! {
             biased;
             () = self.admission.run(&self.facts) => {}
             never = self.memory.transit.follow() => match never {},
             never = return_unused(|| self.memory.used()) => match never {},
         }
-    }
-
-    /// Decides which puts are accepted.
-    pub(crate) fn admission(&self) -> &Admission {
-        &self.admission
     }
 
     /// How long the process has been running.
@@ -388,7 +369,7 @@ impl ServerContext {
     }
 
     /// Waits until there is enough free memory, and then accepts puts again.
-    pub(crate) async fn recover(&self) {
+    pub(crate) async fn recover(self: Arc<Self>) {
         while !self.memory.is_roomy() {
             tokio::time::sleep(RECOVERY_CHECK_INTERVAL).await;
         }
@@ -399,9 +380,7 @@ impl ServerContext {
 
     /// Sends the op that ends a session, if it needs one.
     pub(crate) fn end_session(&self, op: Option<Op>) {
-        if let Some(op) = op.filter(|_| !planted::is(Bug::CloseForgotten)) {
-            self.submit(op);
-        }
+        self.submit_all(op.filter(|_| !planted::is(Bug::CloseForgotten)));
     }
 
     /// The id of a connection's session in the queue.

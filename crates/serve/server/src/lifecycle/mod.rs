@@ -31,8 +31,7 @@ use beanpole_metrics::{Board, PHASE_ENDING};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{PHASE_REPLAYING, PHASE_WAITING};
 use beanpole_raft::{
-    ClusterOptions, Durability, LeaseState, Node, OpenError, OpenOptions, Opened, StartError,
-    first_member,
+    ClusterOptions, Durability, LeaseState, Node, OpenOptions, Opened, first_member,
 };
 use beanpole_system::disk::{is_full, replace_file};
 use beanpole_system::memory::Memory;
@@ -92,31 +91,22 @@ impl Lifecycle {
         let facts = MemberFacts::new(&self.settings, &opened, Arc::clone(&self.machine.clock));
         self.write_port_file(&plain);
         let admin = self.admin_socket()?;
-        let (lease, short_lives) = (opened.lease(), opened.short_lives());
+        let short_lives = opened.short_lives();
         let (slots, names) = (Slots::of(&self.settings), self.settings.names.clone());
         let place = self.settings.data_dir.clone().map(|dir| (Arc::clone(&self.machine.disk), dir));
         let recorder = Recorder::open(&opened, Arc::clone(&memory), place);
         let server = Arc::new(ServerContext::new(&opened, facts, memory, slots, names, recorder));
         let starting = opened.start(Arc::clone(&server) as _);
-        let gate = Arc::clone(&server);
-        task::spawn_in(&mut self.tasks, async move { gate.admit().await });
+        task::spawn_in(&mut self.tasks, Arc::clone(&server).admit());
         let mut node = tokio::select! {
             node = starting => node?,
             () = self.control.stopped(|| server.drain()) => return Ok(()),
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
-        let (viewer, viewed) = (Arc::clone(&server), member.clone());
-        task::spawn_in(&mut self.tasks, async move { viewer.follow_cluster(viewed).await });
-        let watcher = Arc::clone(&server);
-        task::spawn_in(&mut self.tasks, async move { watch_overdue(&watcher).await });
-        let operator = Operator::new(
-            Arc::clone(&server),
-            member,
-            &self.settings,
-            disk,
-            plain.name(),
-            Arc::clone(&self.board),
-        );
+        task::spawn_in(&mut self.tasks, Arc::clone(&server).follow_cluster(member.clone()));
+        task::spawn_in(&mut self.tasks, watch_overdue(Arc::clone(&server)));
+        let operator =
+            Operator::new(Arc::clone(&server), member, disk, plain.name(), Arc::clone(&self.board));
         self.serve_guests(&operator, remote, probes);
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         let (dir, handler) = (self.real_data_dir(), Arc::clone(&operator));
@@ -128,14 +118,13 @@ impl Lifecycle {
         }
         node.warn_of_limits();
         if server.recovers(short_lives) {
-            let careful = Arc::clone(&server);
-            task::spawn_in(&mut self.tasks, async move { careful.recover().await });
+            task::spawn_in(&mut self.tasks, Arc::clone(&server).recover());
         }
-        server.count_from(node.counters());
+        server.local.begin(node.counters());
         let closes = self.settings.cluster.as_ref().is_some_and(|it| it.close_without_majority)
             && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
-        self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
+        self.serve_clients(Listeners { closes, server, ports }, node, operator).await
     }
 
     /// Opens the data directory. Returns `None` if the server is stopped during a repair.
@@ -200,12 +189,10 @@ impl Lifecycle {
         if identity::is_there(disk, dir).map_err(ServerError::cannot("read the data directory"))? {
             return Ok(Some(first_member()));
         }
-        identity::refuse_foreign_data(disk, dir)
-            .map_err(OpenError::from)
-            .map_err(StartError::from)?;
+        identity::refuse_foreign_data(disk, dir)?;
         self.board.enter(PHASE_WAITING);
-        identity::create(disk, dir).map_err(OpenError::from).map_err(StartError::from)?;
-        let _lock = identity::lock(disk, dir).map_err(OpenError::from).map_err(StartError::from)?;
+        identity::create(disk, dir)?;
+        let _lock = identity::lock(disk, dir)?;
         self.write_port_file(&ports.plain);
         let port = ports.members.as_ref().expect("a member has a port for the others");
         let is_created = self.settings.enrolment.is_some();
@@ -221,17 +208,13 @@ impl Lifecycle {
         listeners.open()?;
         let mut posting = JoinSet::new();
         if self.settings.posts_metrics {
-            let (board, lease) = (&self.board, Arc::clone(&listeners.lease));
-            task::spawn_in(&mut posting, keep_copied(Arc::clone(board), Arc::clone(&operator)));
-            task::spawn_in(
-                &mut posting,
-                keep_posted(Arc::clone(board), Arc::clone(&operator), lease),
-            );
+            task::spawn_in(&mut posting, keep_copied(Arc::clone(&operator)));
+            task::spawn_in(&mut posting, keep_posted(Arc::clone(&operator)));
             task::spawn_in(&mut posting, keep_sampled(operator));
         }
         tracing::info!(target: "beanpole", "ready, listening on {}", listeners.names());
         self.control.stage.send_replace(Stage::Ready);
-        let mut lease_state = listeners.lease.watch();
+        let mut lease_state = listeners.server.lease.watch();
         let server = Arc::clone(&listeners.server);
         let mut stop = std::pin::pin!(self.control.stopped(|| server.drain()));
         let mut restart_due = std::pin::pin!(node.restart_due());
@@ -374,7 +357,7 @@ async fn answer_the_rest(listeners: &Listeners, node: &Node) {
         }
         listeners.server.stop().await;
     };
-    let mut lease_state = listeners.lease.watch();
+    let mut lease_state = listeners.server.lease.watch();
     tokio::select! {
         biased;
         () = answered => {}

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures_util::future::Either;
 use tokio::task::JoinHandle;
 
-use super::socket::{self, BindError, Bound};
+use super::socket::{self, Bound};
 use crate::context::ServerContext;
+use crate::error::BindError;
 use crate::options::TlsConfig;
-use beanpole_raft::{Lease, LeaseState, SessionHost as _};
+use beanpole_raft::{LeaseState, SessionHost as _};
 use beanpole_system::task;
 
 /// The pause before another attempt to listen.
@@ -23,7 +24,6 @@ pub(crate) struct Listeners {
     /// Whether clients are disconnected while there is no quorum.
     pub(crate) closes: bool,
     pub(crate) server: Arc<ServerContext>,
-    pub(crate) lease: Arc<Lease>,
     pub(crate) ports: Vec<Port>,
 }
 
@@ -43,7 +43,7 @@ impl Port {
 
     /// The address, as a client would write it.
     pub(crate) fn name(&self) -> &str {
-        self.bound.name()
+        &self.bound.name
     }
 
     /// The TCP port; `None` for a Unix socket.
@@ -64,7 +64,7 @@ impl Port {
     }
 
     fn close(&mut self) {
-        if self.bound.is_inherited() {
+        if self.bound.is_inherited {
             return;
         }
         if let Some(accepting) = self.accepting.take() {
@@ -103,8 +103,8 @@ impl Listeners {
     /// The addresses, as clients would write them.
     pub(crate) fn names(&self) -> String {
         let name = |port: &Port| match port.tls {
-            Some(_) => format!("{} with TLS", port.bound.name()),
-            None => port.bound.name().to_owned(),
+            Some(_) => format!("{} with TLS", port.name()),
+            None => port.name().to_owned(),
         };
         self.ports.iter().map(name).collect::<Vec<_>>().join(" and ")
     }

@@ -10,6 +10,4 @@ mod socket;
 
 pub(crate) use listeners::{Listeners, Port};
 pub(crate) use ports::Ports;
-pub(crate) use second_start::PortsError;
-pub use socket::BindError;
 pub(crate) use socket::once_there_is_space;

@@ -4,8 +4,9 @@
 use socket2::Socket;
 
 use super::listeners::Port;
-use super::second_start::{PortsError, claim_socket};
-use super::socket::{BindError, Bound};
+use super::second_start::claim_socket;
+use super::socket::Bound;
+use crate::error::{BindError, ServerError};
 use crate::options::{Address, TlsConfig};
 use crate::settings::Settings;
 use beanpole_link::MemberPort;
@@ -22,7 +23,7 @@ impl Ports {
     pub(crate) async fn bind(
         settings: &Settings,
         inherited: Option<Socket>,
-    ) -> Result<Self, PortsError> {
+    ) -> Result<Self, ServerError> {
         // A Unix socket replaces that of a running server, so an accidental second start must fail before it is bound.
         let (with_tls, members) = (tls_port(settings)?, member_port(settings).await?);
         let _turn = match (&settings.listen, &settings.data_dir, &inherited) {
@@ -31,16 +32,6 @@ impl Ports {
         };
         let plain = Port::new(Bound::new(&settings.listen, inherited)?, None);
         Ok(Self { plain, with_tls, members })
-    }
-
-    /// The plaintext address for clients, with the real port.
-    pub(crate) fn client_address(&self) -> String {
-        self.plain.name().to_owned()
-    }
-
-    /// The local address of the port for other members.
-    pub(crate) fn member_address(&self) -> Option<String> {
-        self.members.as_ref().map(|port| port.local_addr().to_string())
     }
 }
 

@@ -12,9 +12,9 @@ use rustix::fs::{FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use socket2::Type;
 
-use super::socket::{BindError, connect_unix};
+use super::socket::connect_unix;
+use crate::error::{BindError, ServerError};
 use crate::settings::Settings;
-use beanpole_wal::error::StorageError;
 use beanpole_wal::identity;
 
 /// How often a start tries the lock of the socket's directory.
@@ -25,22 +25,12 @@ const SOCKET_CHECKS_MAX: u32 = 400;
 
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Why the ports were not bound.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PortsError {
-    #[error(transparent)]
-    Bind(#[from] BindError),
-    /// The server could not open its data directory, so the Unix socket stays with its present owner.
-    #[error(transparent)]
-    Directory(#[from] StorageError),
-}
-
 /// Checks that a server with the data directory `dir` may bind `socket`. Other starts wait until the result is dropped.
 pub(super) async fn claim_socket(
     socket: &Path,
     dir: &Path,
     settings: &Settings,
-) -> Result<Option<OwnedFd>, PortsError> {
+) -> Result<Option<OwnedFd>, ServerError> {
     // A setup command keeps the data directory locked while its member starts. The member's TCP ports, which are bound
     // already, exclude a second start.
     let is_set_up = settings.enrolment.is_some() && socket.parent() == Some(dir);
@@ -48,6 +38,7 @@ pub(super) async fn claim_socket(
     for _ in 0..SOCKET_CHECKS_MAX {
         // This comes first: a server that listens has its lock already.
         let is_undecided = is_bound_but_closed(socket);
+        // If the data directory cannot be opened, the Unix socket stays with its present owner.
         identity::check_before_open(dir, settings.must_exist)?;
         if !is_undecided {
             return Ok(turn);

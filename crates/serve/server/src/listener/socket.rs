@@ -5,7 +5,7 @@
 //! again.
 
 use std::io;
-use std::net::{Shutdown, SocketAddr};
+use std::net::{Shutdown, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use tokio::net::{TcpListener, UnixListener};
 
 use crate::connection::serving::serve;
 use crate::context::ServerContext;
+use crate::error::BindError;
 use crate::options::{Address, TlsConfig};
 use beanpole_system::disk::is_full;
 use beanpole_system::listener::Listener;
@@ -34,40 +35,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to create a Unix socket on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
 
-/// An address cannot be bound.
-#[derive(Debug, thiserror::Error)]
-pub enum BindError {
-    /// The host name cannot be resolved.
-    #[error("getaddrinfo(): {host}: {source}")]
-    Resolve {
-        /// The name.
-        host: String,
-        /// The resolver's error.
-        source: io::Error,
-    },
-    /// The address is in use, or belongs to another machine.
-    #[error("bind(): {address}: {source}")]
-    Bind {
-        /// The address.
-        address: String,
-        /// The kernel's error.
-        source: io::Error,
-    },
-    /// The path of the Unix socket is taken by a file of another kind.
-    #[error("{0} exists and is not a socket")]
-    NotASocket(PathBuf),
-    /// The service manager passed something other than a listening stream socket.
-    #[error("inherited socket: {0}")]
-    Inherited(io::Error),
-}
-
 /// A bound socket. It does not accept connections yet, unless it is inherited.
 #[derive(Debug)]
 pub(super) struct Bound {
     socket: Holder,
-    is_inherited: bool,
+    /// It belongs to the service manager.
+    pub(super) is_inherited: bool,
     address: SockAddr,
-    name: String,
+    /// The address, as a client would write it.
+    pub(super) name: String,
 }
 
 #[derive(Debug)]
@@ -111,19 +87,9 @@ impl Bound {
         Ok(Self { socket: Holder::Kernel(socket), is_inherited, address, name })
     }
 
-    /// Whether it belongs to the service manager.
-    pub(super) fn is_inherited(&self) -> bool {
-        self.is_inherited
-    }
-
     /// Whether it can listen again after [`Self::stop`]. A Unix socket cannot.
     pub(super) fn can_stop(&self) -> bool {
         !self.is_inherited && self.port().is_some()
-    }
-
-    /// The address, as a client would write it.
-    pub(super) fn name(&self) -> &str {
-        &self.name
     }
 
     /// The TCP port; `None` for a Unix socket.
@@ -276,8 +242,11 @@ fn bind_tcp(host: &str, port: u16) -> Result<Bound, BindError> {
         let address = port.address().into();
         return Ok(Bound { socket: Holder::Simulation(port), is_inherited: false, address, name });
     }
+    let addresses = (host, port)
+        .to_socket_addrs()
+        .map_err(|source| BindError::Resolve { host: host.to_owned(), source })?;
     let mut refused = None;
-    for address in addresses(host, port)? {
+    for address in addresses {
         match bind_one(address) {
             Ok(bound) => return Ok(bound),
             Err(source) => refused = Some((address.to_string(), source)),
@@ -286,12 +255,6 @@ fn bind_tcp(host: &str, port: u16) -> Result<Bound, BindError> {
     let (address, source) =
         refused.unwrap_or_else(|| (host.to_owned(), io::ErrorKind::AddrNotAvailable.into()));
     Err(BindError::Bind { address, source })
-}
-
-fn addresses(host: &str, port: u16) -> Result<Vec<SocketAddr>, BindError> {
-    let resolved = std::net::ToSocketAddrs::to_socket_addrs(&(host, port))
-        .map_err(|source| BindError::Resolve { host: host.to_owned(), source })?;
-    Ok(resolved.collect())
 }
 
 fn bind_one(address: SocketAddr) -> io::Result<Bound> {

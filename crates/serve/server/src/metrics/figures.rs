@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::rate_limited;
-use crate::context::{Authenticator, COUNTED, ServerContext};
+use crate::context::{COUNTED, ServerContext};
 use crate::operator::Operator;
 use crate::operator::jobs::backlog;
 use beanpole_datadir::Damage;
-use beanpole_metrics::{Board, Family, attention_families};
+use beanpole_metrics::{Family, attention_families};
 use beanpole_protocol::admin::{Contact, LimitStatus};
 use beanpole_queue::Counters;
-use beanpole_raft::{FailureFigures, Lease, MemberFigures};
+use beanpole_raft::{FailureFigures, MemberFigures};
 use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::memory::Memory;
 
@@ -20,9 +20,9 @@ use beanpole_system::memory::Memory;
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Posts the phase and the metrics of this member every second, and whenever the lease changes.
-pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, lease: Arc<Lease>) {
-    let Operator { server, member, .. } = &*operator;
-    let mut lease_state = lease.watch();
+pub(crate) async fn keep_posted(operator: Arc<Operator>) {
+    let Operator { server, member, board, .. } = &*operator;
+    let mut lease_state = server.lease.watch();
     let is_rate_limited = AtomicBool::new(false);
     let posting = async {
         loop {
@@ -49,12 +49,12 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
             drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
         }
     };
-    tokio::join!(posting, rate_limited::keep_checked(member, &is_rate_limited));
+    tokio::join!(posting, rate_limited::keep_checked(&operator, &is_rate_limited));
 }
 
 /// The metrics of the replicated queue, which are the same on all members, and of this member's connections.
 fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
-    let local = server.local();
+    let local = &server.local;
     let all = local.all_since_start(*queue);
     let jobs = [
         ("ready", all.current_jobs_ready),
@@ -65,7 +65,7 @@ fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
     let commands =
         COUNTED.map(|name| (name.to_string(), all.commands[name as usize] + local.counted(name)));
     let connections = all.current_connections + local.unopened.load(Ordering::Relaxed);
-    let producers = all.current_producers + local.refused_producers();
+    let producers = all.current_producers + local.refused_producers.load(Ordering::Relaxed);
     let accepted = local.accepted.load(Ordering::Relaxed);
     vec![
         Family::gauges("jobs", "Jobs, by state.", "state", jobs),
@@ -101,14 +101,14 @@ fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
         Family::gauge(
             "keeps_up",
             "0 if commands are blocked on the disk or on replication.",
-            server.keeps_up(),
+            server.lease.keeps_up(),
         ),
         Family::gauge("draining", "1 if this member refuses all puts.", server.is_draining()),
         Family::counters(
             "commands_forbidden",
             "Commands refused for lack of permission, by client name.",
             "name",
-            server.authenticator.as_ref().map(Authenticator::refused).unwrap_or_default(),
+            server.authenticator.as_ref().map(|it| it.names.refused()).unwrap_or_default(),
         ),
     ]
 }
@@ -181,7 +181,7 @@ fn of_failures(all: &[FailureFigures]) -> [Family; 2] {
 }
 
 fn of_refusals(server: &ServerContext) -> [Family; 2] {
-    let (admission, others) = (server.admission().refused(), &server.local().refusals);
+    let (admission, others) = (server.admission.refused(), &server.local.refusals);
     let puts = admission.into_iter().chain(others.puts());
     let all = admission.into_iter().chain(others.totals());
     [
@@ -222,7 +222,7 @@ fn of_disk(server: &ServerContext) -> Vec<Family> {
     let (free, kept) = storage.free_and_kept_bytes();
     let log = storage.log_figures();
     let segments = log.current_segment + 1 - log.oldest_segment;
-    let backed_up = Duration::from_millis(server.local().backed_up_at_ms.load(Ordering::Relaxed));
+    let backed_up = Duration::from_millis(server.local.backed_up_at_ms.load(Ordering::Relaxed));
     let help = "Completion time of the last backup, as a Unix timestamp.";
     let backup = Family::gauge("last_backup_time_seconds", help, backed_up);
     let mut families = vec![

@@ -75,7 +75,7 @@ pub(crate) async fn keep_sampled(operator: Arc<Operator>) {
 /// `totals` has the number of refused puts at each sample of the last hour.
 fn count_refusals(operator: &Operator, totals: &mut VecDeque<(Duration, u64)>) {
     let (server, now) = (&operator.server, operator.server.uptime());
-    let refused = server.admission().refused().into_iter().chain(server.local().refusals.puts());
+    let refused = server.admission.refused().into_iter().chain(server.local.refusals.puts());
     let total = refused.map(|(_, count)| count).sum();
     totals.push_back((now, total));
     while totals.pop_front_if(|(at, _)| *at + REFUSALS_KEPT < now).is_some() {}

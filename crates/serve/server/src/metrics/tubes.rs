@@ -1,18 +1,17 @@
 //! The snapshot of the metrics of all tubes.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::context::ServerContext;
 use crate::operator::Operator;
-use beanpole_metrics::{Board, TubeCopy, TubeFigures};
+use beanpole_metrics::{TubeCopy, TubeFigures};
 use beanpole_protocol::TubeName;
 use beanpole_queue::{Hold, MissedRun, TubeStats};
 
 /// Posts a snapshot whenever the board requests one.
-pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
-    let server = &operator.server;
+pub(crate) async fn keep_copied(operator: Arc<Operator>) {
+    let Operator { server, board, .. } = &*operator;
     loop {
         let at = board.tubes_wanted().await;
         let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
@@ -42,11 +41,7 @@ fn missed_runs(operator: &Operator) -> Vec<(String, [u64; 2])> {
 }
 
 fn figures(tube: &TubeStats, server: &ServerContext) -> TubeFigures {
-    // As in `stats-tube`: a connection without a session uses and watches `default`.
-    let unopened = match tube.name == TubeName::default_tube() {
-        true => server.local().unopened.load(Ordering::Relaxed),
-        false => 0,
-    };
+    let unopened = server.local.unopened_on(&tube.name);
     TubeFigures {
         ready: tube.current_jobs_ready,
         reserved: tube.current_jobs_reserved,

@@ -1,6 +1,6 @@
 //! Keeps the time of this member's last backup in its data directory, so that its metric outlives a restart.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use beanpole_system::disk::{Disk, replace_file};
@@ -26,12 +26,9 @@ impl LastBackup {
 
     pub(super) async fn save(&self, at_ms: u64) {
         let (disk, Some(dir)) = (Arc::clone(&self.disk), self.dir.clone()) else { return };
-        drop(task::blocking(move || write(disk.as_ref(), &dir, at_ms)).await);
-    }
-}
-
-fn write(disk: &dyn Disk, dir: &Path, at_ms: u64) {
-    if let Err(error) = replace_file(disk, dir, FILE, format!("{at_ms}\n").as_bytes()) {
-        tracing::warn!(%error, "cannot save the time of the last backup");
+        let write = move || replace_file(&*disk, &dir, FILE, format!("{at_ms}\n").as_bytes());
+        if let Ok(Err(error)) = task::blocking(write).await {
+            tracing::warn!(%error, "cannot save the time of the last backup");
+        }
     }
 }

@@ -30,7 +30,6 @@ use self::files::Checkpoints;
 use self::last_backup::LastBackup;
 use self::visible::Visible;
 use super::context::ServerContext;
-use crate::settings::Settings;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::{
     Administrator, AdviceKind, Barrier, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
@@ -41,7 +40,7 @@ use beanpole_system::disk::Disk;
 pub(crate) use access::declared::Probes;
 pub(crate) use access::remote::Remote;
 pub use jobs::rule_checks::refusals_of_rules;
-pub(crate) use state::{Operator, SLICE_PAUSE};
+pub(crate) use state::Operator;
 
 /// How long a quorum may take for [`Request::Confirm`]. It outlasts a failover.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(2);
@@ -93,18 +92,18 @@ impl Operator {
     pub(crate) fn new(
         server: Arc<ServerContext>,
         member: Administration,
-        settings: &Settings,
         disk: Arc<dyn Disk>,
         client_address: &str,
         board: Arc<Board>,
     ) -> Arc<Self> {
+        let settings = &server.facts.settings;
         // Commands run in other working directories.
         let socket =
             client_address.strip_prefix("unix:").and_then(|it| std::path::absolute(it).ok());
         let client_address =
             socket.map_or_else(|| client_address.to_owned(), |it| format!("unix:{}", it.display()));
         let last_backup = LastBackup { disk: Arc::clone(&disk), dir: settings.data_dir.clone() };
-        server.local().backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
+        server.local.backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
         let operator = Arc::new(Self {
             survey: parking_lot::Mutex::default(),
             serving_seconds: 0.into(),
@@ -113,7 +112,7 @@ impl Operator {
                 settings.data_dir.clone(),
                 member.local_status().cluster,
             ),
-            server,
+            server: Arc::clone(&server),
             member,
             board,
             first_enrolment: settings.enrolment.clone(),
@@ -173,7 +172,7 @@ impl Operator {
             Request::BackedUp { at_ms } => {
                 // A time in the future would silence the alert about old backups.
                 let at_ms = at_ms.min(self.member.wall().as_millis() as u64);
-                self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);
+                self.server.local.backed_up_at_ms.store(at_ms, Ordering::Relaxed);
                 self.last_backup.save(at_ms).await;
                 self.note_backup().await;
                 Reply::Done { text: "noted".to_owned() }
@@ -256,13 +255,13 @@ impl Operator {
 
     fn refusals(&self, visible: &Visible) -> Reply {
         let now = self.server.facts.uptime();
-        let spells = self.server.admission().spells();
+        let spells = self.server.admission.spells();
         let puts = spells.map(|(reason, spell)| RefusedPuts {
             reason: reason.to_owned(),
             count: spell.count,
             seconds: now.saturating_sub(spell.began).as_secs(),
         });
-        let mut recent = self.server.local().refusals.recent();
+        let mut recent = self.server.local.refusals.recent();
         recent.iter_mut().for_each(|it| drop(it.tube.take_if(|tube| !visible.has(tube))));
         Reply::Refusals { puts: puts.collect(), recent }
     }

@@ -18,12 +18,12 @@ use crate::options::Enrolment;
 use beanpole_declared::Peers;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::{PAGE_MAX, PHASE_SERVING};
-use beanpole_queue::LogicalTime;
+use beanpole_queue::{LogicalTime, Queue};
 use beanpole_raft::Administration;
 use beanpole_tls::Tls;
 
 /// The pause after each slice of a long read, so that clients are slowed down little.
-pub(crate) const SLICE_PAUSE: Duration = Duration::from_millis(1);
+pub(super) const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 /// The most items in a page, for a request with this limit.
 pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
@@ -58,7 +58,7 @@ pub(crate) struct Operator {
     pub(super) setup: beanpole_protocol::admin::Setup,
     pub(crate) server: Arc<ServerContext>,
     pub(crate) member: Administration,
-    pub(super) board: Arc<Board>,
+    pub(crate) board: Arc<Board>,
     /// The keys at the start. Use [`Self::current_enrolment`].
     pub(super) first_enrolment: Option<Arc<Enrolment>>,
     pub(super) keyring: Option<Arc<dyn Keyring>>,
@@ -89,6 +89,13 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
+    /// Reads the queue with `slice` for as long as that returns true, with a pause after each such read.
+    pub(crate) async fn read_in_slices(&self, mut slice: impl FnMut(&Queue, LogicalTime) -> bool) {
+        while self.member.read(&mut slice) {
+            tokio::time::sleep(SLICE_PAUSE).await;
+        }
+    }
+
     /// Whether a quorum confirms in time that this member has all acknowledged changes.
     pub(super) async fn is_current_within(&self, limit: Duration) -> bool {
         let has_quorum = self.member.local_status().phase == PHASE_SERVING;

@@ -16,9 +16,10 @@ mod tests;
 mod unreadable;
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 
 use beanpole_protocol::trunk::ChannelNumber;
-use beanpole_protocol::{Command, CommandName, PutKey, Reply, Rules};
+use beanpole_protocol::{Command, CommandName, PutKey, Reply};
 use bytes::{Buf, BytesMut};
 
 use self::early_ops::EarlyOps;
@@ -59,9 +60,10 @@ const OUTPUT_BYTES_KEPT_MAX: usize = 4 << 10;
 const PENDING_KEPT_MAX: usize = 16;
 
 /// Whether new ops are submitted at once, or held back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Flow {
     /// New ops are submitted at once.
+    #[default]
     Free,
     /// An op is blocked. Ops that were submitted after it return `Deferred`, and new ones are held back.
     Waiting,
@@ -71,7 +73,7 @@ enum Flow {
 }
 
 /// The commands of one connection, or of one channel of a trunk.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pipeline {
     connection: ConnectionNumber,
     wire: Wire,
@@ -111,31 +113,7 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// The pipeline of a new connection.
     pub(super) fn new(connection: ConnectionNumber) -> Self {
-        Self {
-            connection,
-            wire: Wire::Plain,
-            is_numbered: false,
-            has_answered: false,
-            turn: Turn(0),
-            flow: Flow::Free,
-            pending: VecDeque::new(),
-            counts: Counts::default(),
-            output: BytesMut::new(),
-            list: None,
-            reads_asked: 0,
-            ask: ReadId(0),
-            list_begun: false,
-            half_closed: false,
-            has_ended: false,
-            key: None,
-            tubes: KnownTubes::of_new_session(),
-            limit: Limit::default(),
-            early: EarlyOps::default(),
-            has_put: false,
-            refused_producer: false,
-            authorizer: None,
-            identity: Identity::default(),
-        }
+        Self { connection, tubes: KnownTubes::of_new_session(), ..Self::default() }
     }
 
     /// Sets the client's permissions.
@@ -164,8 +142,7 @@ impl Pipeline {
         waiting: Option<u64>,
     ) -> Self {
         let wire = Wire::of_channel(channel);
-        let tubes = KnownTubes::default();
-        let mut pipeline = Self { wire, turn, tubes, is_numbered: true, ..Self::new(connection) };
+        let mut pipeline = Self { connection, wire, turn, is_numbered: true, ..Self::default() };
         if let Some(number) = waiting {
             let waiting = PendingOp::new(Stage::Waiting, CommandName::Reserve, number, 0);
             pipeline.push(Pending::Op(waiting));
@@ -245,6 +222,11 @@ impl Pipeline {
         self.pending.iter().take_while(|pending| !matches!(pending, Pending::Op(_)))
     }
 
+    /// The unanswered ops, oldest first.
+    fn ops(&self) -> impl DoubleEndedIterator<Item = &PendingOp> {
+        self.pending.iter().filter_map(|it| if let Pending::Op(op) = it { Some(op) } else { None })
+    }
+
     /// The memory of commands and replies, bytes. Each expected reply with a body counts `reply_bytes`, except for the
     /// first. The bodies of submitted puts are charged to the outbox instead.
     pub(super) fn held_bytes(&self, reply_bytes: u64) -> u64 {
@@ -315,20 +297,20 @@ impl Pipeline {
             self.tubes.forget_watched();
         }
         let number = self.wire.number();
-        if self.flow != Flow::Free {
-            let mut op = PendingOp::new(Stage::Deferred, name, number, action.body_bytes());
+        let stage = match self.flow {
+            Flow::Waiting | Flow::Draining => Stage::Deferred,
+            Flow::Free if need.is_some() || is_empty_poll => {
+                self.flow = Flow::Draining;
+                Stage::AwaitsReadIndex
+            }
+            Flow::Free => Stage::Sent,
+        };
+        let mut op = PendingOp::new(stage, name, number, action.body_bytes());
+        if stage != Stage::Sent {
             (op.action, op.need) = (Some(action), need.map(Box::new));
             self.push(Pending::Op(op));
             return None;
         }
-        if need.is_some() || is_empty_poll {
-            let mut op = PendingOp::new(Stage::AwaitsReadIndex, name, number, action.body_bytes());
-            (op.action, op.need) = (Some(action), need.map(Box::new));
-            self.push(Pending::Op(op));
-            self.flow = Flow::Draining;
-            return None;
-        }
-        let mut op = PendingOp::new(Stage::Sent, name, number, action.body_bytes());
         op.action = (self.counts.blockers > 0 || name.rules().may_wait).then(|| action.clone());
         self.push(Pending::Op(op));
         Some(self.sign(number, action))
@@ -369,11 +351,6 @@ impl Pipeline {
         }
     }
 
-    /// Takes the key for a put.
-    pub(super) fn take_key(&mut self) -> Option<PendingKey> {
-        self.key.take()
-    }
-
     /// Accepts a put that is refused. As in beanstalkd, it counts in `cmd-put`, and its client as a
     /// producer.
     pub(super) fn refused_put(&mut self, reply: Reply, local: &LocalCounters) {
@@ -386,7 +363,7 @@ impl Pipeline {
     /// Stops counting this connection as a producer whose puts were all refused: it ends, or one was accepted.
     pub(super) fn forget_refused(&mut self, local: &LocalCounters) {
         if std::mem::take(&mut self.refused_producer) {
-            local.forget_refused_producer();
+            local.refused_producers.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
@@ -411,16 +388,9 @@ impl Pipeline {
     pub(super) fn end_early(&mut self, end: Action) -> Option<Op> {
         let Counts { reads, sent, deferred, blockers, .. } = self.counts;
         let may_return = if self.flow == Flow::Free { 0 } else { sent };
-        let is_last = |pending: &Pending| match pending {
-            Pending::Op(op) => {
-                let Rules { may_wait, has_body, .. } = op.name.rules();
-                Some(may_wait && has_body)
-            }
-            _ => None,
-        };
+        let is_reserve = |op: &PendingOp| op.name.rules().may_wait && op.name.rules().has_body;
         // A final reserve of a half-closed connection does not block, so it does not delay the end.
-        let ends_in_wait =
-            self.half_closed && self.pending.iter().rev().find_map(is_last).unwrap_or(false);
+        let ends_in_wait = self.half_closed && self.ops().next_back().is_some_and(is_reserve);
         if self.has_ended
             || reads + deferred + may_return > 0
             || blockers > usize::from(ends_in_wait)
@@ -559,11 +529,8 @@ impl Pipeline {
 
     /// Whether the first unsubmitted op waits for a read index.
     fn awaits_read_index(&self) -> bool {
-        let mut ops = self.pending.iter().filter_map(|pending| match pending {
-            Pending::Op(op) => Some(op.stage),
-            _ => None,
-        });
-        ops.find(|stage| *stage != Stage::Sent) == Some(Stage::AwaitsReadIndex)
+        self.ops().map(|op| op.stage).find(|stage| *stage != Stage::Sent)
+            == Some(Stage::AwaitsReadIndex)
     }
 
     fn answer_known(&mut self, local: &LocalCounters) {
@@ -581,7 +548,7 @@ impl Pipeline {
                 Pending::RefusedPut { number, reply } => {
                     local.count(CommandName::Put);
                     if !self.has_put && !std::mem::replace(&mut self.refused_producer, true) {
-                        local.remember_refused_producer();
+                        local.refused_producers.fetch_add(1, Ordering::Relaxed);
                     }
                     self.push_reply(number, &reply);
                 }

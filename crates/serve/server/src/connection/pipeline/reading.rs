@@ -55,10 +55,7 @@ impl Pipeline {
             return None;
         }
         let reads = self.in_front().filter(|it| matches!(it, Pending::Read { .. })).count();
-        let first_op = self.pending.iter().find_map(|pending| match pending {
-            Pending::Op(op) => Some(op.stage),
-            Pending::Read { .. } | Pending::Answer { .. } | Pending::RefusedPut { .. } => None,
-        });
+        let first_op = self.ops().next().map(|op| op.stage);
         self.reads_asked = match first_op {
             // The reads before it come first.
             Some(Stage::AwaitsReadIndex) => reads.max(1),

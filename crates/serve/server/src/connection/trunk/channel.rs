@@ -212,7 +212,7 @@ impl Attached {
         {
             self.add_unreceived(&[job.0]);
         }
-        self.pipeline.outcome(outcome, server.local())
+        self.pipeline.outcome(outcome, &server.local)
     }
 
     /// Accepts a report of a client that has the replies to its commands up to `answered`.
@@ -231,18 +231,11 @@ impl Attached {
 
     /// The action that ends the session.
     pub(super) fn end(&mut self, server: &ServerContext) -> Action {
-        self.pipeline.forget_refused(server.local());
+        self.pipeline.forget_refused(&server.local);
         // A `close` without a preceding `stop` comes from a relay, and not from the session's client.
         let by_client = self.pipeline.is_half_closed();
         let unreceived = self.unreceived.take().map(|it| *it).unwrap_or_default();
         dispatch::end_of(server, &self.pipeline, by_client, unreceived)
-    }
-
-    /// Records that the client will send no more commands. A blocked `reserve` is answered without a job.
-    pub(super) fn stop(&mut self, server: &ServerContext) {
-        if let Some(op) = self.pipeline.half_close() {
-            server.submit(op);
-        }
     }
 
     /// Sets the number of the next command. If the command is a retry, returns how it was postponed.
@@ -295,9 +288,9 @@ impl Attached {
             }
             Dispatched::WaitsForMemory(_) => {
                 let put_off = put_off();
-                let wait = server.admission().wait_on(server.uptime(), put_off.wait);
+                let wait = server.admission.wait_on(server.uptime(), put_off.wait);
                 if wait.is_none() {
-                    dispatch::refuse_put(server, &mut self.pipeline, Reply::OutOfMemory);
+                    self.pipeline.refused_put(Reply::OutOfMemory, &server.local);
                     return Ok(None);
                 }
                 self.sequence.put_off(PutOff { wait, ..put_off });

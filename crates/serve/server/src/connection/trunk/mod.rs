@@ -23,7 +23,7 @@ use tokio::io::Interest;
 use tokio::sync::watch;
 
 use super::buffer::give_up_empty;
-use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
+use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX, Woken};
 use crate::context::{Client, Contact, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX};
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::ReadId;
@@ -57,8 +57,7 @@ pub(super) struct Trunk {
 impl Trunk {
     /// Makes a new connection a trunk.
     pub(super) fn new(transport: Arc<Connection>, contact: Contact) -> Self {
-        let state =
-            Mutex::new(TrunkState::new(Arc::clone(transport.server()), &transport, contact));
+        let state = Mutex::new(TrunkState::new(&transport, contact));
         Self { transport, state }
     }
 
@@ -76,7 +75,7 @@ impl Trunk {
     }
 
     fn server(&self) -> &ServerContext {
-        self.transport.server()
+        &self.transport.server
     }
 
     /// Serves the channels until the client leaves, or until the server stops and all commands are answered.
@@ -103,7 +102,7 @@ impl Trunk {
                 Err(breach) => return self.log_breach(&breach),
             };
             // The client fails over at once, and gets no new trunk here until this member keeps up.
-            if server.is_overtaken() && self.state.lock().has_sessions() {
+            if server.lease.is_overtaken() && self.state.lock().has_sessions() {
                 return End::Overtaken;
             }
             if let Err(breach) = self.keep_small(&mut decoder, buffer) {
@@ -122,7 +121,7 @@ impl Trunk {
                 state.asleep = !may_answer || is_full || server.is_stopping();
                 // `is_idle` looks at every channel, which is too much for each read.
                 let is_done =
-                    server.is_stopping() && state.is_idle() && !self.transport.has_unsent();
+                    server.is_stopping() && state.is_idle() && !self.transport.stream.has_unsent();
                 (is_done, is_full, may_answer && state.output_bytes() > 0)
             };
             if is_done {
@@ -194,7 +193,7 @@ impl Trunk {
         if matches!(breach, Breach::TooOld(_)) {
             self.server().old_clients.note_refusal(self.transport.peer(), self.server().uptime());
         }
-        tracing::debug!(connection = self.transport.number().0, %breach, "a trunk is closed");
+        tracing::debug!(connection = self.transport.number.0, %breach, "a trunk is closed");
         End::Broken
     }
 
@@ -207,36 +206,31 @@ impl Trunk {
         reads: bool,
         writes: bool,
     ) -> std::io::Result<Event> {
+        let interest = match (reads, writes) {
+            (true, true) => Interest::READABLE | Interest::WRITABLE,
+            (true, false) => Interest::READABLE,
+            (false, true) => Interest::WRITABLE,
+            // Then only a failure of the socket is awaited.
+            (false, false) => Interest::ERROR,
+        };
         tokio::select! {
             biased;
-            ready = self.ready(reads, writes) => ready?,
+            ready = self.transport.stream.ready(interest) => ready.map(drop)?,
             Ok(()) = view.changed() => return Ok(Event::ViewChanged),
             () = silence.tick() => return Ok(Event::Tick),
-            () = self.transport.woken() => return Ok(Event::Woken),
+            () = self.transport.wake.woken() => return Ok(Event::Woken),
         }
         if !reads {
             return Ok(Event::Ready);
         }
         let before = buffer.len();
-        if self.transport.read_some(buffer)? {
+        if let Woken::InputEnded = self.transport.read(buffer, self.transport.read_bytes_max())? {
             return Ok(Event::InputEnded);
         }
         if buffer.len() > before {
             silence.end();
         }
         Ok(Event::Ready)
-    }
-
-    /// Completes when the socket is ready for reading or writing. If neither is wanted, completes when it
-    /// fails.
-    async fn ready(&self, reads: bool, writes: bool) -> std::io::Result<()> {
-        let interest = match (reads, writes) {
-            (true, true) => Interest::READABLE | Interest::WRITABLE,
-            (true, false) => Interest::READABLE,
-            (false, true) => Interest::WRITABLE,
-            (false, false) => Interest::ERROR,
-        };
-        self.transport.ready(interest).await
     }
 
     /// Whether the output can take one more reply. Closes a trunk whose client does not read its replies. That loses
@@ -252,10 +246,7 @@ impl Trunk {
         if state.output_bytes() <= server.clients.trunk_output_bytes_max() {
             return true;
         }
-        tracing::debug!(
-            connection = self.transport.number().0,
-            "a trunk does not take its replies"
-        );
+        tracing::debug!(connection = self.transport.number.0, "a trunk does not take its replies");
         self.transport.cut();
         false
     }
@@ -304,7 +295,7 @@ impl Client for Trunk {
             state.send(&self.transport);
         }
         state.count();
-        let is_sent = state.output_bytes() == 0 && !self.transport.has_unsent();
+        let is_sent = state.output_bytes() == 0 && !self.transport.stream.has_unsent();
         if state.asleep || self.transport.is_broken() || !is_sent {
             state.asleep = false;
             self.wake();

@@ -1,6 +1,5 @@
 //! Connects a member to `beanpole_declared`, which makes it follow a declaration.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
@@ -15,6 +14,7 @@ use beanpole_protocol::admin::ClusterStatus;
 use beanpole_tls::Stream;
 
 /// Takes the questions of peers on the member port, and passes other guests on.
+#[derive(Debug)]
 pub(crate) struct Probes {
     peers: Arc<Peers>,
     others: Option<Arc<dyn Guests>>,
@@ -49,12 +49,6 @@ impl Guests for Probes {
                 _ => {}
             }
         })
-    }
-}
-
-impl fmt::Debug for Probes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Probes").finish_non_exhaustive()
     }
 }
 

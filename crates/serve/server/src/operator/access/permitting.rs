@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tokio::time::sleep;
-
 use super::credentials::{LISTED_MAX, add_consequences, permissions_report, revocation, rights_of};
 use super::requests::is_declared_name;
 use crate::access::Right;
-use crate::operator::state::{Operator, SLICE_PAUSE};
+use crate::operator::state::Operator;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply};
 use beanpole_queue::{CredentialsChange, Queue};
 use beanpole_raft::Refusal;
@@ -70,22 +68,17 @@ impl Operator {
             ))
         };
         let mut last = None;
-        loop {
-            let sessions: Vec<_> = self.member.read(|queue, now| {
-                queue
-                    .workers_behind(last, now)
-                    .take(SLICE)
-                    .map(|(id, _)| (id, describe(queue, id)))
-                    .collect()
-            });
-            let Some((id, _)) = sessions.last() else { return };
-            last = Some(*id);
-            for worker in sessions.into_iter().filter_map(|(_, worker)| worker) {
+        let slice = |queue: &Queue, now| {
+            let before = last;
+            for (id, _) in queue.workers_behind(before, now).take(SLICE) {
+                last = Some(id);
+                let Some(worker) = describe(queue, id) else { continue };
                 report.closed_count += 1;
                 report.closed.push(worker);
             }
             report.closed.truncate(LISTED_MAX);
-            sleep(SLICE_PAUSE).await;
-        }
+            last != before
+        };
+        self.read_in_slices(slice).await;
     }
 }

@@ -57,9 +57,9 @@ impl Operator {
         let is_disk_low = storage.has_room() && storage.is_low();
         let lagging: Vec<_> =
             self.survey.lock().lagging.iter().map(|id| format!("member {id}")).collect();
-        let mut refusals = server.local().refusals.needing_attention(REFUSAL_NOTICE);
+        let mut refusals = server.local.refusals.needing_attention(REFUSAL_NOTICE);
         let since = server.uptime().saturating_sub(REFUSAL_NOTICE);
-        refusals.extend(server.admission().reasons_since(since).map(str::to_owned));
+        refusals.extend(server.admission.reasons_since(since).map(str::to_owned));
         let listed = |items: Vec<String>| (!items.is_empty()).then_some(items);
         let risks = [
             (AdviceKind::LowMemory, (server.memory.scarcity.shortage() > 0).then(Vec::new)),
@@ -134,7 +134,7 @@ impl Operator {
     }
 
     fn memory_problem(&self, member: u64) -> Option<Problem> {
-        let (memory, _) = self.server.admission().spells().find(|(reason, _)| *reason != "disk")?;
+        let (memory, _) = self.server.admission.spells().find(|(reason, _)| *reason != "disk")?;
         let text = format!("the {memory} of member {member} is full, so it refuses puts");
         let fix = "add workers, close clients, or raise `memory`. \"beanpole cluster memory\" on that member shows what uses it";
         Some(ProblemKind::MemoryFull.found(text, fix))
@@ -142,8 +142,8 @@ impl Operator {
 
     /// Drain mode counts even if no put arrives, because agents avoid such a member.
     fn refused_puts_problem(&self, member: u64) -> Option<Problem> {
-        let mut reasons = BTreeSet::from_iter(self.server.local().refusals.lasting_for_puts());
-        let spells = self.server.admission().spells();
+        let mut reasons = BTreeSet::from_iter(self.server.local.refusals.lasting_for_puts());
+        let spells = self.server.admission.spells();
         reasons.extend(spells.filter(|(_, it)| it.duration() >= REFUSALS_LASTING).map(|it| it.0));
         reasons.extend(self.survey.lock().keeps_draining.then_some("draining"));
         reasons.extend(&self.survey.lock().refusing_all);

@@ -2,9 +2,7 @@
 //!
 //! Findings go to everybody, so they name no tube. The name is added to each answer, if its caller may see that tube.
 
-use tokio::time::sleep;
-
-use crate::operator::state::{Operator, SLICE_PAUSE};
+use crate::operator::state::Operator;
 use crate::operator::visible::Visible;
 use beanpole_admin::table::size;
 use beanpole_protocol::TubeName;
@@ -36,7 +34,7 @@ impl Operator {
     /// The tube with the most bytes in this member's copy. `None` if no tube has any, or they are not known yet.
     async fn largest_tube(&self) -> Option<(TubeName, u64)> {
         let (mut largest, mut last) = (None::<(TubeName, u64)>, None);
-        let mut slice = |queue: &Queue, _| {
+        let slice = |queue: &Queue, _| {
             let mut read = 0;
             for (id, name, bytes) in queue.tube_bytes_behind(last).take(SLICE) {
                 (last, read) = (Some(id), read + 1);
@@ -46,9 +44,7 @@ impl Operator {
             }
             read == SLICE
         };
-        while self.member.read(&mut slice) {
-            sleep(SLICE_PAUSE).await;
-        }
+        self.read_in_slices(slice).await;
         largest
     }
 }

@@ -85,7 +85,7 @@ impl Operator {
             self.note_regained_redundancy().await;
             for kind in count_in_a_row(&mut unneeded, self.unneeded_dismissals(), UNNEEDED_SURVEYS)
             {
-                self.end_dismissal(kind).await;
+                self.note(kind, String::new()).await;
             }
         }
     }
@@ -101,8 +101,8 @@ impl Operator {
 
     /// The totals by reason. A key is in use only because its job was accepted.
     fn refused_puts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let others = self.server.local().refusals.puts().filter(|(it, _)| *it != "key in use");
-        self.server.admission().refused().into_iter().chain(others)
+        let others = self.server.local.refusals.puts().filter(|(it, _)| *it != "key in use");
+        self.server.admission.refused().into_iter().chain(others)
     }
 
     /// Each has its count of deletes, so a tube that makes progress differs from one survey to the next.
@@ -112,23 +112,20 @@ impl Operator {
             return found;
         }
         let mut last = None;
-        loop {
+        let slice = |queue: &Queue, now| {
             let before = last;
-            self.member.read(|queue, now| {
-                let counters = queue.counters();
-                let workforce =
-                    Workforce::new(counters.current_workers, counters.current_jobs_reserved);
-                for (id, tube) in queue.tubes_behind(before, now).take(SLICE) {
-                    last = Some(id);
-                    let deletes = deletes_if_neglected(queue, workforce, (id, &tube), now);
-                    found.extend(deletes.map(|deletes| (id, deletes)));
-                }
-            });
-            if found.len() >= NEGLECTED_MAX || last == before {
-                return found;
+            let counters = queue.counters();
+            let workforce =
+                Workforce::new(counters.current_workers, counters.current_jobs_reserved);
+            for (id, tube) in queue.tubes_behind(before, now).take(SLICE) {
+                last = Some(id);
+                let deletes = deletes_if_neglected(queue, workforce, (id, &tube), now);
+                found.extend(deletes.map(|deletes| (id, deletes)));
             }
-            sleep(SLICE_PAUSE).await;
-        }
+            found.len() < NEGLECTED_MAX && last != before
+        };
+        self.read_in_slices(slice).await;
+        found
     }
 
     async fn unknown_zone(&self) -> Option<String> {

@@ -139,7 +139,7 @@ impl Operator {
             return cached;
         }
         let (mut waits, mut last) = (PoolWaits::new(), None);
-        let mut slice = |queue: &Queue, now: LogicalTime| {
+        let slice = |queue: &Queue, now: LogicalTime| {
             let before = last;
             for (id, tube) in queue.tubes_behind(before, now).take(SLICE) {
                 last = Some(id);
@@ -151,9 +151,7 @@ impl Operator {
             }
             last != before
         };
-        while self.member.read(&mut slice) {
-            sleep(SLICE_PAUSE).await;
-        }
+        self.read_in_slices(slice).await;
         *self.cached_pool_waits.lock() = (waits.clone(), self.member.now().after(POOL_WAITS_KEPT));
         waits
     }
@@ -175,7 +173,7 @@ impl Operator {
         mut most: usize,
         mut each: impl FnMut(&Queue, &TubeName, TubeId, LogicalTime) + Send,
     ) {
-        let mut slice = |queue: &Queue, now| {
+        let slice = |queue: &Queue, now| {
             let tubes: Vec<_> =
                 queue.tubes_named(listing.pattern, behind.as_ref()).take(SLICE_ROWS).collect();
             let rows = tubes.iter().filter(|(name, id)| listing.has_row(queue, name, *id));
@@ -186,9 +184,7 @@ impl Operator {
             behind = tubes.last().map(|(name, _)| (*name).clone());
             tubes.len() == SLICE_ROWS && most > 0
         };
-        while self.member.read(&mut slice) {
-            sleep(SLICE_PAUSE).await;
-        }
+        self.read_in_slices(slice).await;
     }
 
     /// Reads the statistics of all tubes in slices, so that clients are served meanwhile.
@@ -236,28 +232,24 @@ impl Operator {
 
     /// Tells which connections reserve jobs: those that have held one for the longest time.
     pub(in crate::operator) async fn workers(&self, visible: &Visible) -> Reply {
-        let (mut longest, mut count, mut last) = (BTreeMap::new(), 0, None);
-        loop {
-            let sessions: Vec<_> = self.member.read(|queue, now| {
-                let is_shown =
-                    |id| *visible == Visible::All || visible_worker(queue, id, visible).is_some();
-                let sessions = queue.workers_behind(last, now).take(SLICE);
-                sessions.map(|(id, held)| (id, held.filter(|_| is_shown(id)))).collect()
-            });
-            last = sessions.last().map(|(id, _)| *id);
-            for (id, held) in sessions.iter().filter_map(|(id, held)| Some((*id, (*held)?))) {
+        let (mut longest, mut count, mut last) = (BTreeSet::new(), 0, None);
+        let slice = |queue: &Queue, now| {
+            let is_shown =
+                |id| *visible == Visible::All || visible_worker(queue, id, visible).is_some();
+            let mut read = 0;
+            for (id, held) in queue.workers_behind(last, now).take(SLICE) {
+                (last, read) = (Some(id), read + 1);
+                let Some(held) = held.filter(|_| is_shown(id)) else { continue };
                 count += 1;
-                longest.insert((Reverse(held), id), ());
+                longest.insert((Reverse(held), id));
                 if longest.len() > PAGE_MAX {
                     longest.pop_last();
                 }
             }
-            if sessions.len() < SLICE {
-                break;
-            }
-            sleep(SLICE_PAUSE).await;
-        }
-        let ids: Vec<SessionId> = longest.into_keys().map(|(_, id)| id).collect();
+            read == SLICE
+        };
+        self.read_in_slices(slice).await;
+        let ids: Vec<SessionId> = longest.into_iter().map(|(_, id)| id).collect();
         let workers = self.statuses_of(&ids, visible).await;
         let left_out = count - workers.len() as u64;
         Reply::Workers(WorkersPage { workers, left_out })

@@ -11,7 +11,6 @@ use beanpole_queue::{ConnectionNumber, Numbered};
 use super::super::channel::{ROOM_PAUSE, RawCommand, Stage, asks_for_body, request_of};
 use super::super::sequence::Sequence;
 use super::{Breach, TrunkState};
-use crate::connection::dispatch;
 use crate::connection::pipeline::Identity;
 use crate::context::TRUNK_OUTPUT_BYTES_MAX;
 
@@ -23,7 +22,7 @@ impl TrunkState {
         raw: RawCommand,
     ) -> Result<(), Breach> {
         if let Some(LocalAnswer::Counted(name)) = LocalAnswer::parse(&raw.payload) {
-            self.server.local().count(name);
+            self.server.local.count(name);
             return Ok(());
         }
         if let Some(note) = Note::parse(&raw.payload) {
@@ -39,7 +38,7 @@ impl TrunkState {
                 (Note::Unreached(members), _) => self.contact.set_unreached(members),
                 (Note::Certificate { has_expired }, _) => self.contact.set_expired(has_expired),
                 (Note::Refused { reason, commands, puts }, _) => {
-                    self.server.local().refusals.count_reported(&reason, commands, puts);
+                    self.server.local.refusals.count_reported(&reason, commands, puts);
                 }
                 _ => {}
             }
@@ -79,8 +78,8 @@ impl TrunkState {
                     self.put_off(number, place, ROOM_PAUSE);
                 } else {
                     attached.begin(Numbered { number: place, answered });
-                    server.admission().refuse_for_connections(server.uptime());
-                    dispatch::refuse_put(&server, &mut attached.pipeline, Reply::OutOfMemory);
+                    server.admission.refuse_for_connections(server.uptime());
+                    attached.pipeline.refused_put(Reply::OutOfMemory, &server.local);
                 }
             }
             Stage::Closing { .. } => {}

@@ -105,11 +105,8 @@ pub(super) struct TrunkState {
 
 impl TrunkState {
     /// A trunk without channels. Its sessions will have the permissions of `transport`.
-    pub(super) fn new(
-        server: Arc<ServerContext>,
-        transport: &Connection,
-        contact: Contact,
-    ) -> Self {
+    pub(super) fn new(transport: &Connection, contact: Contact) -> Self {
+        let server = Arc::clone(&transport.server);
         let mut output = BytesMut::new();
         Reply::Trunk { member: server.member(), job_size_max: server.job_size_max() }
             .encode(&mut output);
@@ -182,39 +179,33 @@ impl TrunkState {
     ) -> Result<(), Breach> {
         match frame {
             ClientFrame::Open { channel, token, lease_millis } => {
-                self.begin(trunk, channel, attach(token, lease_millis, 0, true), None)
+                self.begin(trunk, channel, attach(token, lease_millis, 0, true), None)?;
             }
             ClientFrame::Resume { channel, token, lease_millis, answered }
                 if answered >= ANSWERED_OPEN_IN_EPOCH =>
             {
                 let epoch = Some(answered - ANSWERED_OPEN_IN_EPOCH);
-                self.begin(trunk, channel, attach(token, lease_millis, 0, true), epoch)
+                self.begin(trunk, channel, attach(token, lease_millis, 0, true), epoch)?;
             }
             ClientFrame::Resume { channel, token, lease_millis, answered } => {
-                self.begin(trunk, channel, attach(token, lease_millis, answered, false), None)
+                self.begin(trunk, channel, attach(token, lease_millis, answered, false), None)?;
             }
-            ClientFrame::Do { channel, number, answered, payload } => self.accept_command(
-                channel,
-                RawCommand { numbered: Numbered { number, answered }, payload },
-            ),
-            ClientFrame::Stop { channel } => {
-                self.stop(channel);
-                Ok(())
+            ClientFrame::Do { channel, number, answered, payload } => {
+                let numbered = Numbered { number, answered };
+                self.accept_command(channel, RawCommand { numbered, payload })?;
             }
-            ClientFrame::Close { channel } => {
-                self.close(channel);
-                Ok(())
-            }
+            ClientFrame::Stop { channel } => self.stop(channel),
+            ClientFrame::Close { channel } => self.close(channel),
             ClientFrame::Ping(number) => {
                 self.subscription.ping(number);
                 self.update_view();
                 // A member that cannot commit sends no pong, so that the client fails over.
-                if self.server.keeps_up() {
+                if self.server.lease.keeps_up() {
                     self.push(&MemberFrame::Pong(number));
                 }
-                Ok(())
             }
         }
+        Ok(())
     }
 
     /// Begins a channel. With an `epoch`, the client sends commands without waiting for the reply.
@@ -229,7 +220,7 @@ impl TrunkState {
             return Err(Breach::InUse(channel.0));
         }
         if self.channels.len() >= CHANNELS_MAX || !self.server.clients.has_room_for_channel() {
-            self.server.local().refusals.report(Cause::Connections, None, None);
+            self.server.local.refusals.report(Cause::Connections, None, None);
             self.push(&MemberFrame::Refused { channel });
             return Ok(());
         }
@@ -277,7 +268,7 @@ impl TrunkState {
         let Some(authorizer) = &self.authorizer else { return false };
         let may_resume = self.server.try_read_local(|queue| {
             let scope = queue.session_scope(token).filter(|scope| scope.is_waiting)?;
-            Some(authorizer.may_resume(&scope, self.server.local()))
+            Some(authorizer.may_resume(&scope, &self.server.local))
         });
         may_resume == Some(false)
     }
@@ -290,7 +281,7 @@ impl TrunkState {
         let server = Arc::clone(&self.server);
         match self.find(channel).map(|found| &mut found.stage) {
             Some(Stage::Attaching(early)) => early.has_stopped = true,
-            Some(Stage::Attached(attached)) => attached.stop(&server),
+            Some(Stage::Attached(attached)) => server.submit_all(attached.pipeline.half_close()),
             Some(Stage::Closing { .. }) | None => {}
         }
     }
@@ -336,7 +327,7 @@ impl TrunkState {
                 return self.attached(number, Opening::Applied(*attachment));
             }
             (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
-                self.server.local().refusals.report(Cause::SessionsLimit, None, None);
+                self.server.local.refusals.report(Cause::SessionsLimit, None, None);
                 MemberFrame::Refused { channel }
             }
             (_, Outcome::Detached) => MemberFrame::Moved { channel },
@@ -348,8 +339,7 @@ impl TrunkState {
                 if let Outcome::Reserved { job, .. } = &outcome {
                     self.subscription.reserved(number, channel, *job, attached.waits_since);
                 }
-                let ops = attached.outcome(&self.server, outcome);
-                ops.into_iter().for_each(|op| self.server.submit(op));
+                self.server.submit_all(attached.outcome(&self.server, outcome));
                 self.channel_changed(number);
                 return Ok(());
             }
@@ -366,8 +356,7 @@ impl TrunkState {
         match &mut found.stage {
             Stage::Attaching(_) => return self.attached(number, Opening::Sequenced),
             Stage::Attached(attached) => {
-                let ops = attached.pipeline.sequenced(self.server.local());
-                ops.into_iter().for_each(|op| self.server.submit(op));
+                self.server.submit_all(attached.pipeline.sequenced(&self.server.local));
                 self.channel_changed(number);
             }
             Stage::Closing { is_early: true } => {
@@ -418,7 +407,7 @@ impl TrunkState {
             return Ok(());
         }
         let Some(commands) = commands else {
-            self.server.local().refusals.report(Cause::Connections, None, None);
+            self.server.local.refusals.report(Cause::Connections, None, None);
             self.server.submit(Op::plain(number, Turn(0), Action::Close));
             self.forget(number);
             self.push(&MemberFrame::Refused { channel });
@@ -453,8 +442,7 @@ impl TrunkState {
         let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) else {
             return;
         };
-        let ops = attached.pipeline.answer_or_send_op(queue, context, ask);
-        ops.into_iter().for_each(|op| self.server.submit(op));
+        self.server.submit_all(attached.pipeline.answer_or_send_op(queue, context, ask));
         if !attached.pipeline.answer_reads(queue, context, ask) {
             let place = attached.pipeline.give_up_list();
             attached.sequence.put_off(PutOff::new(place, self.server.uptime()));
@@ -519,7 +507,7 @@ impl TrunkState {
         self.numbers.remove(&found.channel);
         self.contact.set_sessions(self.channels.len());
         if let Some(attached) = found.attached() {
-            attached.pipeline.forget_refused(self.server.local());
+            attached.pipeline.forget_refused(&self.server.local);
         }
         self.server.clients.count(&mut found.counted_bytes, 0);
         self.server.clients.remove_channel(number);

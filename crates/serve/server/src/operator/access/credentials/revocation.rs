@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::draft::{Draft, invitations, is_host_of, is_open};
-use crate::access::Rights;
+use super::permissions::rights_of;
 use beanpole_protocol::admin::Revocation;
 use beanpole_queue::{Credential, CredentialBook, InvitationRecord};
 
@@ -58,7 +58,8 @@ pub(in crate::operator) fn revocation(
         !entry.is_invitation() && !tokens.contains_key(*own) && is_related(own, entry)
     });
     let may_know = |invitation: &InvitationRecord, own: &str, token: &Credential| {
-        has_created(invitation, own, token) || invitation.issuers.is_empty() && is_admin(token)
+        has_created(invitation, own, token)
+            || invitation.issuers.is_empty() && rights_of(token).is_admin()
     };
     let open = kept.iter().filter(|(name, it)| {
         is_open(it, now)
@@ -82,7 +83,7 @@ pub(in crate::operator) fn revocation(
         left_out,
         members_behind: Vec::new(),
         closed_fleets: fleets.filter(|it| !all || it != name).take(FLEETS_MAX).collect(),
-        was_admin: tokens.values().any(is_admin),
+        was_admin: tokens.values().any(|token| rights_of(token).is_admin()),
     })
 }
 
@@ -138,8 +139,4 @@ fn has_created(invitation: &InvitationRecord, name: &str, token: &Credential) ->
     let is_fleet = invitation.idle_seconds.is_some();
     invitation.client.as_ref().is_some_and(|client| is_host_of(client, name, token))
         && (is_fleet || invitation.claims.contains(&token.hash))
-}
-
-fn is_admin(token: &Credential) -> bool {
-    Rights::read(token.allow.split_whitespace()).is_ok_and(|rights| rights.is_admin())
 }

@@ -146,7 +146,7 @@ impl Remote {
                 return write_reply(&mut stream, &reply).await.ok();
             }
             None => {
-                operator.server.local().refusals.count(Cause::Authentication, None);
+                operator.server.local.refusals.count(Cause::Authentication, None);
                 if let Some(suppressed) = self.log.due() {
                     tracing::warn!(
                         address,

@@ -49,10 +49,7 @@ impl Operator {
     ) -> Result<Reply, Refusal> {
         let reply = match &request {
             RotationRequest::Follow { name, ca } => self.follow(name, ca),
-            RotationRequest::Status => {
-                self.keyring().map_err(of_this_member)?;
-                RotationReply::Status(self.rotation_status().await?)
-            }
+            RotationRequest::Status => RotationReply::Status(self.rotation_status().await?),
             RotationRequest::Advance { .. } => {
                 self.keyring().map_err(of_this_member)?;
                 return self.member.ask_leader(&Request::Rotation(request), true).await;

@@ -79,10 +79,8 @@ pub(super) fn status(
         members_behind: reports.iter().filter_map(behind).collect(),
         hosts_behind_count: hosts.len(),
         hosts_behind: hosts.into_iter().take(NAMED_MAX).collect(),
-        fleets_to_renew: Vec::new(),
-        hosts_at_risk: Vec::new(),
-        is_declared: false,
         trunks: answered(reports).map(|it| it.trunks).max().unwrap_or(0),
+        ..RotationStatus::default()
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use self::rules::{Advice, Anonymous, Backup, BackupSeries, EndingFleet, Facts, advise};
 use crate::access::{Right, hash};
@@ -160,10 +161,6 @@ impl Operator {
         kinds
     }
 
-    pub(in crate::operator) async fn end_dismissal(&self, kind: &str) {
-        self.note(kind, String::new()).await;
-    }
-
     pub(in crate::operator) async fn note_backup(&self) {
         let has_keys = !self.survey.lock().lacks_key_files;
         if has_keys {
@@ -181,7 +178,7 @@ impl Operator {
         self.notes.merge([(ROTATED.to_owned(), (removed, removed.to_string()))].into()).await;
     }
 
-    async fn note(&self, key: &str, value: String) {
+    pub(super) async fn note(&self, key: &str, value: String) {
         self.notes.set(key, value, self.member.wall().as_millis() as u64).await;
         self.share_notes().await;
     }
@@ -194,7 +191,7 @@ impl Operator {
     /// Catches up with the notes that were made while this member was away. Never completes.
     pub(crate) async fn keep_notes_shared(self: Arc<Self>) {
         // 0.4.0 recorded only the time of a backup, so its keys are known only if they have never changed.
-        if self.server.local().backed_up_at_ms.load(Ordering::Relaxed) > 0 {
+        if self.server.local.backed_up_at_ms.load(Ordering::Relaxed) > 0 {
             let ca = if self.was_rotated() { String::new() } else { self.ca_fingerprint() };
             self.notes.merge([(BACKED_UP.to_owned(), (0, ca))].into()).await;
         }
@@ -209,23 +206,14 @@ impl Operator {
 
     async fn share_notes(&self) {
         let request = Request::Setup(SetupRequest::Notes { notes: self.notes.all() });
-        for reply in self.tell_others(&request).await {
-            if let Reply::Setup(SetupReply::Notes { notes }) = reply {
+        let ask = |member| {
+            timeout(SHARE_TIMEOUT, self.member.ask_member(member, &request, SHARE_TIMEOUT))
+        };
+        for reply in join_all(self.member.other_members().into_iter().map(ask)).await {
+            if let Ok(Some(Reply::Setup(SetupReply::Notes { notes }))) = reply {
                 self.notes.merge(notes).await;
             }
         }
-    }
-
-    /// Returns the replies that arrive in time.
-    async fn tell_others(&self, request: &Request) -> Vec<Reply> {
-        let ask = |member| {
-            tokio::time::timeout(
-                SHARE_TIMEOUT,
-                self.member.ask_member(member, request, SHARE_TIMEOUT),
-            )
-        };
-        let replies = join_all(self.member.other_members().into_iter().map(ask)).await;
-        replies.into_iter().flatten().flatten().collect()
     }
 
     fn facts(&self, status: &ClusterStatus, findings: BTreeMap<u64, Findings>) -> Facts {

@@ -110,29 +110,25 @@ pub(super) struct Advice {
 }
 
 pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
-    let rules = [
-        redundancy,
-        formation,
-        backup,
-        removed_member,
-        fleet_invitation,
-        anonymous,
-        upgrade,
-        limits,
-        failed_jobs,
-        no_workers,
-        overdue,
-        low_memory,
-        low_disk,
-        draining,
-        lagging,
-        refusals,
+    let all = [
+        facts.voters.and_then(|voters| redundancy_advice(voters, facts.setup)),
+        formation(facts),
+        backup_advice(&facts.backup),
+        removed_member(facts),
+        fleet_invitation(facts),
+        anonymous(facts),
+        upgrade(facts),
+        limits(facts),
+        failed_jobs(facts),
+        no_workers_advice().filter(|_| facts.has_neglected_tube),
+        overdue_advice().filter(|_| facts.has_overdue_jobs),
+        low_memory(facts),
+        low_disk(facts),
+        draining(facts),
+        lagging(facts),
+        refusals(facts),
     ];
-    rules.iter().filter_map(|rule| rule(facts)).collect()
-}
-
-fn redundancy(facts: &Facts) -> Option<Advice> {
-    redundancy_advice(facts.voters?, facts.setup)
+    all.into_iter().flatten().collect()
 }
 
 pub(super) fn redundancy_advice(voters: usize, setup: Setup) -> Option<Advice> {
@@ -148,10 +144,6 @@ fn formation(facts: &Facts) -> Option<Advice> {
     let fix =
         "add `form = false` at the top of the declaration on all hosts (Helm: --set form=false)";
     advice(AdviceKind::Formation, "", text, fix).filter(|_| facts.may_form)
-}
-
-fn backup(facts: &Facts) -> Option<Advice> {
-    backup_advice(&facts.backup)
 }
 
 pub(super) fn backup_advice(backup: &Backup) -> Option<Advice> {
@@ -263,18 +255,10 @@ fn failed_jobs(facts: &Facts) -> Option<Advice> {
     advice(AdviceKind::FailedJobs, "", &text, fix).filter(|_| facts.failed_jobs > 0)
 }
 
-fn no_workers(facts: &Facts) -> Option<Advice> {
-    no_workers_advice().filter(|_| facts.has_neglected_tube)
-}
-
 pub(super) fn no_workers_advice() -> Option<Advice> {
     let text = "jobs are waiting in a tube from which no worker takes any";
     let fix = "find it with `beanpole top`. Then start its workers, restart those that hang, or correct its name in the producers";
     advice(AdviceKind::NoWorkers, "", text, fix)
-}
-
-fn overdue(facts: &Facts) -> Option<Advice> {
-    overdue_advice().filter(|_| facts.has_overdue_jobs)
 }
 
 pub(super) fn overdue_advice() -> Option<Advice> {
