@@ -161,21 +161,21 @@ impl Board {
     }
 
     fn has_new_tubes(&self) -> bool {
-        let age = |copy: &Arc<TubeCopy>| self.now().saturating_sub(copy.at());
+        let age = |copy: &Arc<TubeCopy>| self.now().saturating_sub(copy.at);
         self.tubes.borrow().as_ref().map(age).is_some_and(|age| age < TUBES_INTERVAL)
     }
 
     /// The figures of all tubes, and their age. Waits for them if they are old or were not wanted before.
     pub async fn tubes(&self) -> Option<(Arc<TubeCopy>, Duration)> {
         let mut copies = self.tubes.subscribe();
-        let before = copies.borrow().as_ref().map(|copy| copy.at());
+        let before = copies.borrow().as_ref().map(|copy| copy.at);
         if !self.has_new_tubes() {
             self.tubes_wanted.notify_one();
-            let renewed = copies.wait_for(|copy| copy.as_ref().map(|copy| copy.at()) > before);
+            let renewed = copies.wait_for(|copy| copy.as_ref().map(|copy| copy.at) > before);
             drop(timeout(TUBES_WAIT, renewed).await);
         }
         let copy = copies.borrow().clone()?;
-        let age = self.now().saturating_sub(copy.at());
+        let age = self.now().saturating_sub(copy.at);
         Some((copy, age))
     }
 

@@ -214,18 +214,15 @@ impl RefusalCounters {
 
     /// Refused puts, by label.
     pub fn puts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        use Cause::{
-            Draining, JobSize, KeyInUse, Malformed, MaxJobs, Permission, SessionsLimit, Unavailable,
-        };
         let causes = [
-            Draining,
-            MaxJobs,
-            JobSize,
-            KeyInUse,
-            Malformed,
-            Permission,
-            SessionsLimit,
-            Unavailable,
+            Cause::Draining,
+            Cause::MaxJobs,
+            Cause::JobSize,
+            Cause::KeyInUse,
+            Cause::Malformed,
+            Cause::Permission,
+            Cause::SessionsLimit,
+            Cause::Unavailable,
         ];
         causes.into_iter().map(|it| (CAUSES[it as usize].1, self.tallies[it as usize].lock().puts))
     }

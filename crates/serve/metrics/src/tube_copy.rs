@@ -55,16 +55,18 @@ pub struct TubeCopy {
     /// The length of all slices, which counts in the memory for connections.
     bytes: u64,
     memory: Arc<Memory>,
-    /// At most one for each pattern with rules.
-    dead_letter_tubes: BTreeSet<String>,
-    /// The server bounds their number.
-    pub(super) pool_times: Vec<Times>,
-    pub(super) tube_times: Vec<Times>,
-    pub(super) missed_runs: Vec<(String, [u64; 2])>,
+    /// The tubes that `dead_letter` rules name: at most one for each pattern with rules.
+    pub dead_letter_tubes: BTreeSet<String>,
+    /// The wait times and run times of pools, by name. The server bounds their number.
+    pub pool_times: Vec<Times>,
+    /// The same for tubes.
+    pub tube_times: Vec<Times>,
+    /// How many runs of each tube with a schedule were skipped, and how many were merged.
+    pub missed_runs: Vec<(String, [u64; 2])>,
     /// Tubes for which there was no room.
-    left_out: u64,
+    pub(super) left_out: u64,
     /// When the copy was begun, as time since the boot of the machine.
-    at: Duration,
+    pub(super) at: Duration,
 }
 
 impl TubeFigures {
@@ -93,33 +95,17 @@ impl TubeFigures {
 impl TubeCopy {
     /// An empty copy that is begun at this time since the boot of the machine.
     pub fn new(at: Duration, memory: Arc<Memory>) -> Self {
-        let dead_letter_tubes = BTreeSet::new();
         Self {
             slices: Vec::new(),
             bytes: 0,
             memory,
-            dead_letter_tubes,
+            dead_letter_tubes: BTreeSet::new(),
             pool_times: Vec::new(),
             tube_times: Vec::new(),
             missed_runs: Vec::new(),
             left_out: 0,
             at,
         }
-    }
-
-    /// Says which tubes are named by `dead_letter` rules.
-    pub fn set_dead_letter_tubes<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
-        self.dead_letter_tubes = names.map(str::to_owned).collect();
-    }
-
-    /// Sets the wait times and run times of pools and of tubes, by name.
-    pub fn set_times(&mut self, pools: Vec<Times>, tubes: Vec<Times>) {
-        (self.pool_times, self.tube_times) = (pools, tubes);
-    }
-
-    /// Sets how many runs of each tube with a schedule were skipped, and how many were merged.
-    pub fn set_missed_runs(&mut self, tubes: Vec<(String, [u64; 2])>) {
-        self.missed_runs = tubes;
     }
 
     /// Adds the next tubes, each with the rule that holds back its ready jobs, or counts them if there is no room.
@@ -136,18 +122,6 @@ impl TubeCopy {
         self.bytes += slice.len() as u64;
         self.memory.connections.add(slice.len() as u64);
         self.slices.push(slice);
-    }
-
-    pub(super) fn dead_letter_tubes(&self) -> &BTreeSet<String> {
-        &self.dead_letter_tubes
-    }
-
-    pub(super) fn left_out(&self) -> u64 {
-        self.left_out
-    }
-
-    pub(super) fn at(&self) -> Duration {
-        self.at
     }
 
     /// The tubes, in the slices in which they were added.
@@ -203,6 +177,6 @@ mod tests {
         }
         let there = copy.slices().flatten().count() as u64;
         assert!((1000..10_000).contains(&there), "{there}");
-        assert_eq!(there + copy.left_out(), 20_000);
+        assert_eq!(there + copy.left_out, 20_000);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use regex::bytes::{Captures, Regex, RegexBuilder};
 use tokio::task::yield_now;
 
-use super::family::Family;
+use super::family::{Family, Value};
 use super::tube_copy::{Times, TubeCopy, TubeFigures};
 use beanpole_system::text::unhex;
 
@@ -87,7 +87,7 @@ impl Selection {
     /// Chooses from a copy. Lets other requests be answered meanwhile.
     pub async fn choose<'a>(&self, copy: &'a TubeCopy) -> Shown<'a> {
         let are_groups = self.group.is_some();
-        let dead_tubes = copy.dead_letter_tubes();
+        let dead_tubes = &copy.dead_letter_tubes;
         let dead_letter = dead_tubes.iter().map(|name| self.shown_name(name)).collect();
         let pool_times = self.busiest(&copy.pool_times, TIMED_MAX);
         let tube_times = self.busiest(&copy.tube_times, TIMED_MAX - pool_times.len());
@@ -99,7 +99,7 @@ impl Selection {
             pool_times,
             tube_times,
             missed_runs: copy.missed_runs.iter().filter(|(name, _)| self.wants(name)).collect(),
-            left_out: copy.left_out(),
+            left_out: copy.left_out,
         };
         let mut groups = HashMap::new();
         for slice in copy.slices() {
@@ -201,17 +201,11 @@ impl<'a> Shown<'a> {
                 "tube",
                 self.tubes.iter().map(|(name, _)| (name.clone(), self.dead_letter.contains(name))),
             ),
-            Family::gauges(
-                "tube_pause_seconds",
-                "Remaining pause time of the tube.",
-                "tube",
-                self.tubes.iter().map(|(name, it)| (name.clone(), it.pause)),
-            ),
-            Family::gauges(
+            self.gauges("tube_pause_seconds", "Remaining pause time of the tube.", |it| it.pause),
+            self.gauges(
                 "tube_head_wait_seconds",
                 "How long the next ready job has waited.",
-                "tube",
-                self.tubes.iter().map(|(name, it)| (name.clone(), it.head_wait)),
+                |it| it.head_wait,
             ),
         ];
         // Those of a group would fall when one of its tubes ends, and look like a new start.
@@ -267,11 +261,11 @@ impl<'a> Shown<'a> {
         Family::labelled("tube_jobs", "Jobs, by tube and state.", values)
     }
 
-    fn gauges(
+    fn gauges<V: Into<Value>>(
         &self,
         name: &'static str,
         help: &'static str,
-        of: fn(&TubeFigures) -> u64,
+        of: fn(&TubeFigures) -> V,
     ) -> Family {
         let values = self.tubes.iter().map(|(tube, figures)| (tube.clone(), of(figures)));
         Family::gauges(name, help, "tube", values)
@@ -382,7 +376,7 @@ mod tests {
     #[tokio::test]
     async fn a_group_counts_as_dead_letters_only_if_all_its_tubes_do() {
         let mut copy = copy();
-        copy.set_dead_letter_tubes(["failed-1", "failed-2", "mail-0"].into_iter());
+        copy.dead_letter_tubes = ["failed-1", "failed-2", "mail-0"].map(str::to_owned).into();
         copy.add(
             ["failed-1", "failed-2", "mail-0", "mail-1"]
                 .map(|it| (it, tube(1, 0), None))

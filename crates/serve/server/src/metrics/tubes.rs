@@ -15,9 +15,11 @@ pub(crate) async fn keep_copied(operator: Arc<Operator>) {
     loop {
         let at = board.tubes_wanted().await;
         let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
-        copy.set_dead_letter_tubes(operator.dead_letter_tubes().iter().map(TubeName::as_str));
-        operator.member.tube_times(|it| copy.set_times(it.pool_histograms(), it.tube_histograms()));
-        copy.set_missed_runs(missed_runs(&operator));
+        copy.dead_letter_tubes =
+            operator.dead_letter_tubes().into_iter().map(String::from).collect();
+        (copy.pool_times, copy.tube_times) =
+            operator.member.tube_times(|it| (it.pool_histograms(), it.tube_histograms()));
+        copy.missed_runs = missed_runs(&operator);
         let add = |tubes: &[(Option<Hold>, TubeStats)]| {
             copy.add(tubes.iter().map(|(hold, tube)| {
                 (tube.name.as_str(), figures(tube, server), hold.map(|it| it.rule.as_str()))
