@@ -1,24 +1,26 @@
-//! Prints the answers of a member, and turns them into an exit status.
+//! Sends the requests of a command to a member, prints the answers, and turns them into an exit status.
 
 use std::io::{self, Write};
 
-use super::exit::{EXIT_NOBODY, Step, end, failed, succeed_if, unless_closed, usage};
-use beanpole_admin::AskError;
-use beanpole_config::ConfigError;
-use beanpole_protocol::admin::Reply;
+use super::exit::{EXIT_NOBODY, Step, end, failed, say_now, succeed_if, unless_closed};
+use beanpole_admin::table::{aligned, shown};
+use beanpole_admin::{AskError, AtMember};
+use beanpole_protocol::admin::{Reply, Request};
+
+/// The usage error of a command that finds no target.
+pub(super) const NO_MEMBER: &str = "no member specified: this user has neither a server on this host nor saved credentials. Repeat the command on a member. Or run `beanpole login` with a token from \
+    `beanpole cluster invite --admin NAME`, or pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR";
+
+/// The member that answers, and where its answers go.
+pub(super) struct Exchange<'a> {
+    pub(super) member: &'a AtMember,
+    pub(super) is_json: bool,
+    pub(super) out: &'a mut dyn Write,
+}
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    /// The configuration file cannot be read.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// No data directory is given.
-    #[error(
-        "no member specified: this user has neither a server on this host nor saved credentials. Repeat the command on a member. Or run `beanpole login` with a token from \
-         `beanpole cluster invite --admin NAME`, or pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR"
-    )]
-    NoDirectory,
     /// The member does not answer.
     #[error(transparent)]
     Ask(#[from] AskError),
@@ -27,10 +29,26 @@ pub(super) enum CommandError {
     Show(#[from] io::Error),
 }
 
+impl Exchange<'_> {
+    /// Asks until the request is carried out or refused. Progress goes to stderr.
+    pub(super) async fn ask(&self, request: Request) -> Result<Reply, AskError> {
+        self.member.ask_to_the_end(&request, say_now).await
+    }
+
+    /// Prints an answer, and returns whether it is a good one.
+    pub(super) fn show(&mut self, reply: &Reply) -> Result<bool, CommandError> {
+        show(reply, self.is_json, shown, self.out)
+    }
+
+    pub(super) async fn ask_and_show(&mut self, request: Request) -> Result<bool, CommandError> {
+        let reply = self.ask(request).await?;
+        self.show(&reply)
+    }
+}
+
 /// The exit status for what a member has answered.
 pub(super) fn answered(answered: Result<bool, CommandError>) -> Step {
     succeed_if(answered.map_err(|error| match error {
-        CommandError::Config(_) | CommandError::NoDirectory => usage(error),
         CommandError::Ask(_) => end(EXIT_NOBODY, error),
         CommandError::Show(_) => failed(error),
     })?)
@@ -63,4 +81,12 @@ pub(super) fn print<T: serde::Serialize>(
         false => text(result),
     };
     Ok(unless_closed(writeln!(out, "{text}"))?)
+}
+
+/// Aligned columns under their headings.
+pub(super) fn table<const COLUMNS: usize>(
+    headings: [&str; COLUMNS],
+    rows: impl Iterator<Item = [String; COLUMNS]>,
+) -> String {
+    aligned(&std::iter::once(headings.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Once};
 
 use clap::Args;
 
-use super::answer::CommandError;
+use super::answer::NO_MEMBER;
 use super::default_target::{Candidate, Host};
 use super::exit::{self, Step, failed, request_failed};
 use beanpole_admin::plain::ClientPorts;
@@ -59,7 +59,7 @@ pub(super) struct LocalArguments {
 }
 
 /// The options that name a remote cluster, and the credentials for it.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct RemoteArguments {
     /// Connect to these member addresses with TLS; the default port is 11390 (default: BEANPOLE_SERVER)
     #[arg(long, value_name = "HOST[:PORT],..", value_delimiter = ',', value_parser = read_server, global = true,
@@ -83,7 +83,7 @@ pub(super) struct RemoteArguments {
 }
 
 /// The options for mutual TLS.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct ClientCertificate {
     /// The client certificate, for mutual TLS (default: BEANPOLE_TLS_CERTIFICATE)
     #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
@@ -160,7 +160,7 @@ impl RemoteArguments {
     fn required_target(&self, local: &LocalArguments, purpose: Purpose) -> Step<Target> {
         self.check_guess(local, purpose)?;
         let found = self.find_target(local).map_err(exit::usage)?;
-        let target = found.ok_or_else(|| exit::usage(CommandError::NoDirectory))?;
+        let target = found.ok_or_else(|| exit::usage(NO_MEMBER))?;
         if purpose == Purpose::Change && !local.names_member() && !self.names_remote() {
             // A long command finds its target again, to get the newest members and certificates.
             static PRINTED: Once = Once::new();
@@ -278,7 +278,7 @@ impl RemoteArguments {
                 let token_file = or_variable(&self.token_file, "TOKEN_FILE");
                 (tls, token_file.as_deref().map(read_token).transpose()?)
             }
-            None if !self.has_files() && (profile.is_some() || has_default_profile()) => {
+            None if !self.has_files() && (profile.is_some() || default_profile().is_some()) => {
                 let profile = fresh_profile(profile, &[])?;
                 (profile.tls, Some(profile.credentials))
             }
@@ -310,16 +310,13 @@ impl RemoteArguments {
         }
         let token_file = or_variable(&self.token_file, "TOKEN_FILE");
         let profile = self.named_profile()?;
-        if profile.is_some() || token_file.is_none() && has_default_profile() {
+        if profile.is_some() || token_file.is_none() && default_profile().is_some() {
             let profile = fresh_profile(profile, &addresses)?;
             if addresses.is_empty() {
                 addresses = profile.preferred_addresses();
             }
-            return Ok(Target::Remote {
-                addresses,
-                tls: profile.tls,
-                credentials: profile.credentials,
-            });
+            let Profile { tls, credentials, .. } = profile;
+            return Ok(Target::Remote { addresses, tls, credentials });
         }
         if addresses.is_empty() {
             return Err(usage("--token-file needs --server"));
@@ -356,13 +353,13 @@ impl RemoteArguments {
 impl Target {
     /// The transport for an operator's requests.
     pub(super) fn member(&self) -> AtMember {
-        let route =
-            match self {
-                Self::Local { data_dir } => Route::Socket(data_dir.clone()),
-                Self::Remote { addresses, tls, credentials } => Route::Remote(Box::new(
-                    Remote::new(addresses.clone(), Arc::clone(tls), credentials.clone()),
-                )),
-            };
+        let route = match self {
+            Self::Local { data_dir } => Route::Socket(data_dir.clone()),
+            Self::Remote { addresses, tls, credentials } => {
+                let remote = Remote::new(addresses.clone(), Arc::clone(tls), credentials.clone());
+                Route::Remote(Box::new(remote))
+            }
+        };
         AtMember { route, limit: None }
     }
 
@@ -415,10 +412,6 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
 /// The directory of the default profile, if that exists.
 fn default_profile() -> Option<PathBuf> {
     profile_dir(DEFAULT_PROFILE.as_ref()).ok().filter(|dir| Profile::exists(dir))
-}
-
-fn has_default_profile() -> bool {
-    default_profile().is_some()
 }
 
 /// The named or default profile, after a refresh that also tries the member addresses `also_at`. However a command

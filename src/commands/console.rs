@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use super::answer::CommandError;
+use super::answer::NO_MEMBER;
 use super::connection::{
-    ClientCertificate, DEFAULT_PROFILE, LocalArguments, RemoteArguments, Target, block_on,
-    open_profile, profile_dir, variable,
+    DEFAULT_PROFILE, LocalArguments, RemoteArguments, Target, block_on, open_profile, profile_dir,
+    variable,
 };
 use super::exit::{Step, print, request_failed, say_now, usage};
 use super::following::{Follower, listen, until_signal};
-use crate::http::{LoopbackPort, OwnConsole, link_users};
+use crate::http::{LoopbackPort, link_users, owner};
 use crate::logging;
 use beanpole_admin::Client;
 use beanpole_config::LogFormat;
-use beanpole_console::Console;
+use beanpole_console::{Console, Peer};
 use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
 
@@ -46,9 +46,10 @@ pub(super) struct Arguments {
 
 impl Arguments {
     pub(super) fn run(self) -> Step {
+        let find_server = || RemoteArguments::default().find_target(&self.local);
         if self.local.names_member() {
-            let server = no_remote().find_target(&self.local).map_err(usage)?;
-            return print_link(&server.ok_or_else(|| usage(CommandError::NoDirectory))?);
+            let server = find_server().map_err(usage)?;
+            return print_link(&server.ok_or_else(|| usage(NO_MEMBER))?);
         }
         let name = self.profile.or_else(|| variable("PROFILE"));
         let wants_profile = name.is_some() || self.listen.is_some();
@@ -56,7 +57,7 @@ impl Arguments {
         let dir = profile_dir(name.as_ref());
         if !wants_profile
             && !dir.as_ref().is_ok_and(|it| Profile::exists(it))
-            && let Ok(Some(server @ Target::Local { .. })) = no_remote().find_target(&self.local)
+            && let Ok(Some(server @ Target::Local { .. })) = find_server()
         {
             return print_link(&server);
         }
@@ -75,17 +76,6 @@ impl Arguments {
     }
 }
 
-fn no_remote() -> RemoteArguments {
-    let certificate = ClientCertificate { tls_certificate: None, tls_key: None };
-    RemoteArguments {
-        server: Vec::new(),
-        profile: None,
-        token_file: None,
-        tls_ca: None,
-        certificate,
-    }
-}
-
 /// Only those who may use the admin socket get a link, and they can read the jobs there anyway.
 fn print_link(server: &Target) -> Step {
     let link = block_on(Client(server.member()).console_link(link_users()));
@@ -101,12 +91,17 @@ async fn serve(address: SocketAddr, follower: &Follower, name: &str) -> Step {
     let console = Console::of_operator(name, follower.cluster(), clock).await;
     let console = Arc::new(console.map_err(request_failed)?);
     say_now(&format!("Open this link to use the console as {name}. Press Ctrl-C to stop."));
-    let address = port.address;
+    let (address, served) = (port.address, Arc::clone(&console));
+    // The console admits only the processes of the user who has started it.
+    let answer = move |request, peer: SocketAddr| async move {
+        let peer = Peer { ip: peer.ip(), is_encrypted: false, user: owner(peer, address) };
+        beanpole_console::answer(&served, request, peer).await
+    };
     tokio::join!(
         print_links(&console, address),
         Arc::clone(&console).watch(),
         follower.follow(),
-        port.serve(OwnConsole { console: Arc::clone(&console), address }),
+        port.serve(answer),
     );
     Ok(())
 }

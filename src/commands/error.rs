@@ -53,37 +53,26 @@ pub(super) enum UsageError {
         /// What is wrong, and what was probably meant.
         why: PathError,
     },
-    /// The error of a command, with its usage.
-    #[error("{0}")]
-    OfCommand(String),
 }
 
-impl UsageError {
-    /// Shortens clap's error to three lines: what is wrong, with clap's tip, then the usage, and where the help is.
-    pub(super) fn of_command(error: &clap::Error) -> Self {
-        let text = error
-            .to_string()
-            .replace("invalid digit found in string", "expected a whole number")
-            .replace("number would be zero for non-zero type", "expected at least 1");
-        let is_cause =
-            |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more information");
-        let cause = match text.strip_prefix("error: ") {
-            Some(text) => {
-                let lines = text
-                    .lines()
-                    .take_while(is_cause)
-                    .map(str::trim)
-                    .filter(|line| !line.is_empty());
-                lines.collect::<Vec<_>>().join(" ").replace(" tip: ", "; ")
-            }
-            // clap answers a missing subcommand with the whole help.
-            None => "a command is required".to_owned(),
-        };
-        let usage = text.lines().find(|line| line.starts_with("Usage: "));
-        let lines = [cause.as_str()]
-            .into_iter()
-            .chain(usage)
-            .chain(["For more information, try '--help'."]);
-        Self::OfCommand(lines.collect::<Vec<_>>().join("\n"))
-    }
+/// Shortens clap's error to three lines: what is wrong, with clap's tip, then the usage, and where the help is.
+pub(super) fn of_command(error: &clap::Error) -> String {
+    let text = error
+        .to_string()
+        .replace("invalid digit found in string", "expected a whole number")
+        .replace("number would be zero for non-zero type", "expected at least 1");
+    let is_cause =
+        |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more information");
+    let cause = match text.strip_prefix("error: ") {
+        Some(text) => {
+            let lines =
+                text.lines().take_while(is_cause).map(str::trim).filter(|line| !line.is_empty());
+            lines.collect::<Vec<_>>().join(" ").replace(" tip: ", "; ")
+        }
+        // clap answers a missing subcommand with the whole help.
+        None => "a command is required".to_owned(),
+    };
+    let usage = text.lines().find(|line| line.starts_with("Usage: "));
+    let usage = usage.map(|line| format!("{line}\n")).unwrap_or_default();
+    format!("{cause}\n{usage}For more information, try '--help'.")
 }

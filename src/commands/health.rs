@@ -19,7 +19,7 @@ use super::exit::{
     EXIT_NOBODY, Step, end, keep_files_private, print, request_failed, succeed_if, usage,
 };
 use beanpole_admin::Client;
-use beanpole_config::{ConfigError, metrics_of_server, path_parser};
+use beanpole_config::{metrics_of_server, path_parser};
 use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::task;
 
@@ -28,6 +28,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// The longest answer, bytes.
 const ANSWER_BYTES_MAX: usize = 4096;
+
+const NO_ADDRESS: &str = "no server specified: pass its metrics address with --metrics ADDR, --config FILE or \
+    BEANPOLE_METRICS, or the member with --data-dir DIR or --server HOST";
 
 /// Check the health of a server, and print its phase
 #[derive(Debug, Args)]
@@ -68,28 +71,6 @@ struct Probe {
     config: Option<PathBuf>,
 }
 
-/// Why there is no answer.
-#[derive(Debug, thiserror::Error)]
-enum HealthError {
-    /// The address cannot be read.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// No address is given.
-    #[error(
-        "no server specified: pass its metrics address with --metrics ADDR, --config FILE or \
-         BEANPOLE_METRICS, or the member with --data-dir DIR or --server HOST"
-    )]
-    NoAddress,
-    /// Nobody answers.
-    #[error("no answer at {address}: {source}; is the server running with --metrics {address}?")]
-    Nobody {
-        /// The address.
-        address: String,
-        /// What went wrong.
-        source: io::Error,
-    },
-}
-
 impl Arguments {
     pub(super) fn run(self) -> Step {
         keep_files_private();
@@ -106,12 +87,17 @@ impl Arguments {
             let both = "--metrics cannot be combined with --data-dir, --server or --profile";
             return if self.probe.metrics.is_some() { Err(usage(both)) } else { self.ask_member() };
         }
-        match self.probe.ask() {
-            Ok(answer) => Ok(answer),
-            Err(HealthError::NoAddress) => self.ask_member(),
-            Err(error @ HealthError::Nobody { .. }) => Err(end(EXIT_NOBODY, error)),
-            Err(error @ HealthError::Config(_)) => Err(usage(error)),
-        }
+        let Probe { ready, metrics, config } = &self.probe;
+        let address = metrics_of_server(metrics.clone(), std::env::vars_os(), config.as_deref());
+        let Some(address) = address.map_err(usage)? else { return self.ask_member() };
+        let path = if *ready { "/readyz" } else { "/livez" };
+        let answered = task::runtime().and_then(|runtime| {
+            task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
+        });
+        answered.map_err(|error| {
+            let question = format!("is the server running with --metrics {address}?");
+            end(EXIT_NOBODY, format!("no answer at {address}: {error}; {question}"))
+        })
     }
 
     fn ask_member(&self) -> Step<(bool, String)> {
@@ -121,27 +107,13 @@ impl Arguments {
         local.data_dir = self.remote.bypassed_member(&local).or(local.data_dir);
         self.remote.check_guess(&local, Purpose::Vouch)?;
         let target = self.remote.find_target(&local).map_err(usage)?;
-        let member = target.ok_or_else(|| usage(HealthError::NoAddress))?.member();
+        let member = target.ok_or_else(|| usage(NO_ADDRESS))?.member();
         let phase = block_on(Client(member).status()).map_err(request_failed)?.phase;
         Ok((phase == PHASE_SERVING, format!("{phase}\n")))
     }
 }
 
-impl Probe {
-    /// Asks the server. Returns whether it is well, and its phase.
-    fn ask(&self) -> Result<(bool, String), HealthError> {
-        let config = self.config.as_deref();
-        let address = metrics_of_server(self.metrics.clone(), std::env::vars_os(), config)?
-            .ok_or(HealthError::NoAddress)?;
-        let path = if self.ready { "/readyz" } else { "/livez" };
-        let runtime = task::runtime();
-        let answered = runtime.and_then(|runtime| {
-            task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
-        });
-        answered.map_err(|source| HealthError::Nobody { address, source })
-    }
-}
-
+/// Whether the server is well, and its phase.
 async fn get(address: &str, path: &str) -> io::Result<(bool, String)> {
     let stream = TcpStream::connect(address).await?;
     let (mut sender, connection) =

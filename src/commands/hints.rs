@@ -15,23 +15,18 @@ pub(super) fn with_hint(mut error: clap::Error, words: &[OsString]) -> clap::Err
 }
 
 fn hint(error: &clap::Error, words: &[OsString]) -> Option<String> {
-    let unknown = error
-        .get(ContextKind::InvalidSubcommand)
-        .or(error.get(ContextKind::InvalidArg))?
-        .to_string();
-    match (words.first()?.to_str()?, unknown.as_str()) {
-        ("tube", "delete" | "remove" | "rm" | "purge") => {
-            let next = words.iter().skip_while(|word| *word != unknown.as_str()).nth(1);
-            Some(match next.and_then(|word| word.to_str()?.parse::<u64>().ok()) {
-                Some(id) => format!(
-                    "to delete job {id}, run `beanpole tube clear --id {id}` with the same options"
-                ),
-                None => {
-                    "`beanpole tube clear` deletes the jobs of a tube, or single jobs with --id"
-                        .to_owned()
-                }
-            })
-        }
-        _ => None,
+    let unknown = error.get(ContextKind::InvalidSubcommand).or(error.get(ContextKind::InvalidArg));
+    let unknown = unknown?.to_string();
+    if words.first()? != "tube" || !["delete", "remove", "rm", "purge"].contains(&&*unknown) {
+        return None;
     }
+    let next = words.iter().skip_while(|word| *word != unknown.as_str()).nth(1);
+    Some(match next.and_then(|word| word.to_str()?.parse::<u64>().ok()) {
+        Some(id) => {
+            format!("to delete job {id}, run `beanpole tube clear --id {id}` with the same options")
+        }
+        None => {
+            "`beanpole tube clear` deletes the jobs of a tube, or single jobs with --id".to_owned()
+        }
+    })
 }

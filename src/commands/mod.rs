@@ -59,7 +59,6 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 
-use self::error::UsageError;
 use self::exit::{Step, failed, finish_output, print, usage};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_setup::hide_secret_arguments;
@@ -128,7 +127,7 @@ fn invoke() -> Step {
             return command.run(bug);
         }
         Some(Err(error)) if error.use_stderr() => {
-            return Err(usage(UsageError::of_command(&hints::with_hint(error, &words))));
+            return Err(usage(error::of_command(&hints::with_hint(error, &words))));
         }
         Some(Err(help)) => help.to_string(),
         None if words == ["help"] => server::Arguments::usage(),

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 
@@ -143,8 +144,8 @@ impl Arguments {
         print(&Scrapes::configuration(&self.job, port.address));
         let members = profile.member_addresses().join(",");
         tracing::info!(target: "beanpole", members, "ready, listening on {}", port.address);
-        let scrapes = Scrapes::new(port.address, follower.cluster());
-        tokio::join!(port.serve(scrapes), follower.follow());
+        let scrapes = Arc::new(Scrapes::new(port.address, follower.cluster()));
+        tokio::join!(port.serve(move |request, _| scrapes.answer(request)), follower.follow());
         Ok(())
     }
 }

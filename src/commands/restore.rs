@@ -100,13 +100,10 @@ impl Arguments {
         if let (None, None, Some(dir)) = (&self.address, &self.config, &self.data_dir) {
             return self.only_write(dir);
         }
-        let layout = Layout::of_member(
-            self.config.clone(),
-            self.data_dir.clone(),
-            self.foreground || self.trial,
-        );
+        let is_foreground = self.foreground || self.trial;
+        let layout = Layout::of_member(self.config.clone(), self.data_dir.clone(), is_foreground);
         let layout = layout.map_err(setup_failed)?;
-        confirm_member(&layout, self.foreground || self.trial).map_err(setup_failed)?;
+        confirm_member(&layout, is_foreground).map_err(setup_failed)?;
         let host = HostLock::take(&layout).map_err(setup_failed)?;
         let restored = match &self.address {
             // A member with a name listens on all interfaces.
@@ -161,11 +158,8 @@ impl Arguments {
         let restored = Restoration::begin(&self.from, &draft)
             .and_then(|it| it.finish(Kept::All, Some(&layout.data_dir)));
         let outcome = restored.map_err(backup_failed)?.outcome(&layout.data_dir, true);
-        Ok(NewCluster {
-            outcome,
-            previous: host.carry_out(&plan, 0).map_err(setup_failed)?.previous,
-            host,
-        })
+        let previous = host.carry_out(&plan, 0).map_err(setup_failed)?.previous;
+        Ok(NewCluster { host, outcome, previous })
     }
 
     fn create_member(&self, host: HostLock, name: &str) -> Step<NewCluster> {
@@ -298,31 +292,23 @@ impl Arguments {
 
 /// A key that was given must fit, even in a trial.
 fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFiles>> {
-    Ok(match (key, backup.keys()) {
-        (None, _) => None,
-        (Some(_), None) => {
-            return Err(failed(
-                "this backup contains no keys, because it was made by a release before 0.4.0, or of a server that \
-                     was set up by hand or had damaged key files: repeat the command without --recovery-key",
-            ));
-        }
-        (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
-            return Err(failed(format!(
-                "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
-                     beanpole-recovery-{}. Each `cluster rotate` prints a new key. If that one is your newest, pass it. \
-                     Only if you have rotated since this backup, do not use the older key, whose CA your hosts no \
-                     longer trust, and repeat this command without --recovery-key. It then says whether you have to invite the hosts again",
-                sealed.key_id,
-                key.id()
-            )));
-        }
-        (Some(key), Some(sealed)) => {
-            let files = KeyFiles::unseal(&sealed.sealed, backup.cluster(), key);
-            Some(
-                files.ok_or_else(|| {
-                    failed("the keys in this backup are damaged: use another backup")
-                })?,
-            )
-        }
-    })
+    let Some(key) = key else { return Ok(None) };
+    let Some(sealed) = backup.keys() else {
+        return Err(failed(
+            "this backup contains no keys, because it was made by a release before 0.4.0, or of a server that \
+             was set up by hand or had damaged key files: repeat the command without --recovery-key",
+        ));
+    };
+    if key.id() != sealed.key_id {
+        return Err(failed(format!(
+            "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
+             beanpole-recovery-{}. Each `cluster rotate` prints a new key. If that one is your newest, pass it. \
+             Only if you have rotated since this backup, do not use the older key, whose CA your hosts no \
+             longer trust, and repeat this command without --recovery-key. It then says whether you have to invite the hosts again",
+            sealed.key_id,
+            key.id()
+        )));
+    }
+    let files = KeyFiles::unseal(&sealed.sealed, backup.cluster(), key);
+    files.map(Some).ok_or_else(|| failed("the keys in this backup are damaged: use another backup"))
 }

@@ -98,12 +98,6 @@ impl Arguments {
         Self::try_parse_from(arguments).map_err(|error| usage_error(&error))
     }
 
-    /// A warning if there are flags that are ignored.
-    pub(super) fn warning(&self) -> Option<&'static str> {
-        let text = "-c and -n have no effect: the log is compacted by checkpoints";
-        (self.compact || self.no_compact).then_some(text)
-    }
-
     /// The text of `-h`.
     pub(super) fn usage() -> String {
         <Self as clap::CommandFactory>::command().render_help().to_string()
@@ -154,7 +148,10 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
         Err(error) if error.is_about_listening() => return Err(end(EXIT_ADDRESS, error)),
         Err(error) => return Err(usage(error)),
     };
-    loaded.warnings.extend(arguments.warning().map(str::to_owned));
+    if arguments.compact || arguments.no_compact {
+        let warning = "-c and -n have no effect: the log is compacted by checkpoints";
+        loaded.warnings.push(warning.to_owned());
+    }
     super::reread::watch(&mut loaded.config, arguments.config.as_ref(), &arguments.settings);
     if arguments.check_config {
         image::locate(&mut loaded.config);
@@ -221,21 +218,15 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
     Ok(())
 }
 
-fn has_packaged_config(arguments: &Arguments) -> bool {
-    arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok())
-        == Layout::default_configs().next()
-}
-
 /// Whether root starts the unit's server by hand, with its configuration and on data that the unit has written.
 fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
     let is_its_data = |dir: &PathBuf| {
-        Some(
-            dir.join("identity").metadata().ok()?.uid()
-                == User::from_name(UNIT_USER).ok()??.uid.as_raw(),
-        )
+        let owner = dir.join("identity").metadata().ok()?.uid();
+        Some(owner == User::from_name(UNIT_USER).ok()??.uid.as_raw())
     };
+    let file = arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok());
     Service::MEMBER.is_available()
-        && has_packaged_config(arguments)
+        && file == Layout::default_configs().next()
         && arguments.settings.data_dir.is_none()
         && config.server.data_dir.as_ref().and_then(is_its_data) == Some(true)
 }
@@ -276,11 +267,9 @@ fn is_damage(error: &RunError) -> bool {
 fn check_config(loaded: &Loaded) -> Step {
     print(&loaded.description);
     loaded.warnings.iter().for_each(|warning| say(warning));
-    super::preflight::warn(
-        &loaded.config,
-        loaded.config.server.cluster.as_ref().map(|it| &it.listen),
-    );
-    let tls = loaded.config.server.tls.as_ref().filter(|_| loaded.config.server.cluster.is_some());
+    let cluster = loaded.config.server.cluster.as_ref();
+    super::preflight::warn(&loaded.config, cluster.map(|it| &it.listen));
+    let tls = loaded.config.server.tls.as_ref().filter(|_| cluster.is_some());
     if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
         return Err(usage("tls_only is set, and other members would reject this certificate"));
     }

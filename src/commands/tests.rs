@@ -9,7 +9,7 @@ pub(super) fn read(line: &str) -> Result<Command, clap::Error> {
 
 /// The usage error that `beanpole LINE` prints.
 pub(super) fn refusal(line: &str) -> String {
-    UsageError::of_command(&read(line).expect_err(line)).to_string()
+    error::of_command(&read(line).expect_err(line))
 }
 
 fn words(line: &str) -> Vec<OsString> {

@@ -25,10 +25,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 type Permit = OnceLock<OwnedSemaphorePermit>;
 
 /// The tasks of the open connections, oldest first.
-struct Connections<T> {
-    tasks: VecDeque<(JoinHandle<T>, Weak<Permit>)>,
-    requests: Arc<Semaphore>,
-}
+type Tasks<T> = VecDeque<(JoinHandle<T>, Weak<Permit>)>;
 
 /// A connection's claim to be one of the [`REQUESTS_MAX`] requests. Dropping it releases the claim.
 pub(super) struct Slot {
@@ -43,17 +40,20 @@ where
     S: FnOnce(TcpStream, SocketAddr, Slot) -> F + Clone + Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let mut connections = Connections::new();
+    let (mut tasks, requests) = (Tasks::new(), Arc::new(Semaphore::new(REQUESTS_MAX)));
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let serve = serve.clone();
-                let connection = |slot| async move {
+                let slot = Slot { requests: Arc::clone(&requests), permit: Arc::default() };
+                let permit = Arc::downgrade(&slot.permit);
+                let connection = async move {
                     // Browsers connect before they have a request, whose reply must not be cut short for that.
                     drop(timeout(limit, stream.peek(&mut [0])).await?);
                     timeout(limit, serve(stream, peer, slot)).await
                 };
-                connections.spawn(connection).await;
+                tasks.push_back((task::spawn(connection), permit));
+                make_room(&mut tasks).await;
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept on the metrics port for now");
@@ -63,32 +63,20 @@ where
     }
 }
 
-impl<T: Send + 'static> Connections<T> {
-    fn new() -> Self {
-        Self { tasks: VecDeque::new(), requests: Arc::new(Semaphore::new(REQUESTS_MAX)) }
+/// Makes room for the next connection.
+async fn make_room<T>(tasks: &mut Tasks<T>) {
+    // In a burst, requests that have arrived must be read before their connections count as idle.
+    yield_now().await;
+    tasks.retain(|(task, _)| !task.is_finished());
+    if tasks.len() < CONNECTIONS_MAX {
+        return;
     }
-
-    /// Runs a connection in its own task, and makes room for the next one.
-    async fn spawn<F>(&mut self, connection: impl FnOnce(Slot) -> F)
-    where
-        F: Future<Output = T> + Send + 'static,
-    {
-        let slot = Slot { requests: Arc::clone(&self.requests), permit: Arc::default() };
-        let permit = Arc::downgrade(&slot.permit);
-        self.tasks.push_back((task::spawn(connection(slot)), permit));
-        // In a burst, requests that have arrived must be read before their connections count as idle.
-        yield_now().await;
-        self.tasks.retain(|(task, _)| !task.is_finished());
-        if self.tasks.len() < CONNECTIONS_MAX {
-            return;
-        }
-        let is_idle = |permit: &Weak<Permit>| permit.upgrade().is_none_or(|it| it.get().is_none());
-        let oldest = self.tasks.iter().position(|(_, permit)| is_idle(permit));
-        let oldest = oldest.and_then(|index| self.tasks.remove(index));
-        let (task, _) = oldest.expect("there are more connections than permits");
-        task.abort();
-        drop(task.await);
-    }
+    let is_idle = |permit: &Weak<Permit>| permit.upgrade().is_none_or(|it| it.get().is_none());
+    let oldest = tasks.iter().position(|(_, permit)| is_idle(permit));
+    let oldest = oldest.and_then(|index| tasks.remove(index));
+    let (task, _) = oldest.expect("there are more connections than permits");
+    task.abort();
+    drop(task.await);
 }
 
 impl Slot {

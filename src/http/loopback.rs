@@ -3,32 +3,21 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
 use super::connections::{Slot, accept_all};
-use super::port::{FOREIGN_HOST, REQUEST_BYTES_MAX, plain};
+use super::port::{FOREIGN_HOST, one_request, plain};
 use beanpole_console::names_foreign_host;
 
 /// The time for a request. It includes a connection to a member.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
-
-/// What a [`LoopbackPort`] serves.
-pub(crate) trait Site: Send + Sync + 'static {
-    fn answer(
-        &self,
-        request: Request<Incoming>,
-        peer: SocketAddr,
-    ) -> impl Future<Output = Response<Full<Bytes>>> + Send;
-}
 
 /// A bound port, which does not answer yet.
 pub(crate) struct LoopbackPort {
@@ -53,30 +42,28 @@ impl LoopbackPort {
         Ok(Self { address: listener.local_addr()?, listener })
     }
 
-    /// Never completes.
-    pub(crate) async fn serve(self, site: impl Site) {
-        let site = Arc::new(site);
-        let connection = move |stream, peer, slot| serve(Arc::clone(&site), stream, peer, slot);
+    /// Calls `answer` with each request and its sender. Never completes.
+    pub(crate) async fn serve<A, F>(self, answer: A)
+    where
+        A: FnOnce(Request<Incoming>, SocketAddr) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
+    {
+        let connection = move |stream, peer, slot: Slot| async move {
+            let (answer, slot) = (&answer, &slot);
+            let answering = service_fn(move |request: Request<Incoming>| async move {
+                if names_foreign_host(request.headers()) {
+                    return Ok(plain(StatusCode::FORBIDDEN, FOREIGN_HOST));
+                }
+                slot.acquire().await;
+                Ok::<_, Infallible>(answer.clone()(request, peer).await)
+            });
+            if let Err(error) =
+                one_request().serve_connection(TokioIo::new(stream), answering).await
+            {
+                tracing::debug!(%error, "an HTTP request failed");
+            }
+        };
         accept_all(&self.listener, REQUEST_LIMIT, connection).await;
-    }
-}
-
-/// Answers one request.
-async fn serve<S: Site>(site: Arc<S>, stream: TcpStream, peer: SocketAddr, slot: Slot) {
-    let (site, slot) = (&*site, &slot);
-    let answering = service_fn(move |request: Request<Incoming>| async move {
-        if names_foreign_host(request.headers()) {
-            return Ok(plain(StatusCode::FORBIDDEN, FOREIGN_HOST));
-        }
-        slot.acquire().await;
-        Ok::<_, Infallible>(site.answer(request, peer).await)
-    });
-    let served = http1::Builder::new()
-        .keep_alive(false)
-        .max_buf_size(REQUEST_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), answering);
-    if let Err(error) = served.await {
-        tracing::debug!(%error, "an HTTP request failed");
     }
 }
 

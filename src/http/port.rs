@@ -28,7 +28,7 @@ use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Stream};
 
 /// The largest request, bytes.
-pub(super) const REQUEST_BYTES_MAX: usize = 8 << 10;
+const REQUEST_BYTES_MAX: usize = 8 << 10;
 
 /// The time for a request, from its first byte to the end of the reply, and the time until that byte.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
@@ -82,8 +82,10 @@ impl fmt::Debug for Links {
 pub struct MetricsPort {
     listener: TcpListener,
     address: SocketAddr,
-    names: Option<Arc<Names>>,
-    allows_plaintext: bool,
+    /// The certificate of an invited client is accepted only while its token is among these.
+    pub(crate) names: Option<Arc<Names>>,
+    /// Other hosts are answered without TLS, whatever the TLS settings say.
+    pub(crate) allows_plaintext: bool,
 }
 
 impl MetricsPort {
@@ -97,16 +99,6 @@ impl MetricsPort {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         Ok(Self { listener, address, names: None, allows_plaintext: false })
-    }
-
-    /// Accepts the certificate of an invited client only while its token is among `names`.
-    pub(crate) fn with_tokens(self, names: Option<Arc<Names>>) -> Self {
-        Self { names, ..self }
-    }
-
-    /// Answers other hosts without TLS, whatever the TLS settings say.
-    pub(crate) fn allowing_plaintext(self, allows_plaintext: bool) -> Self {
-        Self { allows_plaintext, ..self }
     }
 
     /// Shows `board` in the current runtime, until the result is dropped. It is for a process that has no server yet.
@@ -215,13 +207,16 @@ async fn serve(
         let peer = Peer { ip: peer.ip(), is_encrypted, user };
         Ok::<_, Infallible>(console::answer(console, request, peer).await)
     });
-    let served = http1::Builder::new()
-        .keep_alive(false)
-        .max_buf_size(REQUEST_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), answering);
-    if let Err(error) = served.await {
+    if let Err(error) = one_request().serve_connection(TokioIo::new(stream), answering).await {
         tracing::debug!(%error, "a request for metrics failed");
     }
+}
+
+/// The settings of a connection that serves one request.
+pub(super) fn one_request() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.keep_alive(false).max_buf_size(REQUEST_BYTES_MAX);
+    builder
 }
 
 /// Runs the TLS handshake if the client begins one.

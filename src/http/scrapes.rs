@@ -12,7 +12,6 @@ use hyper::{Request, Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::loopback::Site;
 use super::port::{plain, refuse_method, reply};
 use beanpole_admin::{AtMember, Client, Remote, Route};
 use beanpole_metrics::{Format, Selection};
@@ -83,10 +82,11 @@ impl Scrapes {
             }
         }
     }
-}
 
-impl Site for Scrapes {
-    async fn answer(&self, request: Request<Incoming>, _: SocketAddr) -> Response<Full<Bytes>> {
+    pub(crate) async fn answer(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Response<Full<Bytes>> {
         if let Some(refusal) = refuse_method(request.method()) {
             return refusal;
         }

@@ -20,7 +20,7 @@ pub(crate) fn link_users() -> Vec<u32> {
 }
 
 /// The user whose socket is connected from `from` to `to`.
-pub(super) fn owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
+pub(crate) fn owner(from: SocketAddr, to: SocketAddr) -> Option<u32> {
     // A listener on [::] sees IPv4 addresses in their mapped form.
     let [from, to] = [from, to].map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
     (0..READS_MAX).find_map(|_| read_owner(from, to))

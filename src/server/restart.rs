@@ -15,7 +15,7 @@ use beanpole_server::Restart;
 use beanpole_system::stderr;
 
 /// The restart of this process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Reexec {
     arguments: Vec<OsString>,
     /// The flag with which the program only checks that it could start.
@@ -35,13 +35,7 @@ impl Reexec {
         if rustix::thread::name().is_ok_and(|name| name.as_c_str() == c"exe") {
             rustix::thread::set_name(c"beanpole").ok();
         }
-        Arc::new(Self {
-            arguments,
-            check,
-            must_stop: Arc::default(),
-            inherited: OnceLock::new(),
-            veto: OnceLock::new(),
-        })
+        Arc::new(Self { arguments, check, ..Self::default() })
     }
 
     /// Lets a stop signal turn a restart into an exit. The server must handle those signals already.

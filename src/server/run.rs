@@ -64,11 +64,10 @@ pub(crate) async fn run(
     }
     // It does not run before the next `await`, so health checks are answered while it opens its directory.
     let server = bound.spawn();
-    if let Some(port) = metrics {
+    if let Some(mut port) = metrics {
         let console = config.console.then(|| console(&config, &server, clock));
-        port.with_tokens(config.server.names)
-            .allowing_plaintext(config.metrics_plaintext)
-            .start(server.board(), config.server.tls, console)
+        (port.names, port.allows_plaintext) = (config.server.names, config.metrics_plaintext);
+        port.start(server.board(), config.server.tls, console)
             .map_err(ServerError::cannot("serve metrics"))?;
     } else {
         include_file_metrics(&server.board(), config.server.tls);

@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::exchange::Exchange;
-use crate::commands::answer::CommandError;
+use crate::commands::answer::{CommandError, Exchange};
 use beanpole_protocol::admin::{ProblemKind, Reply, Request};
 
 /// The problems with which a member may not start again.

@@ -1,9 +1,7 @@
 //! `beanpole cluster clients`.
 
-use super::exchange::Exchange;
-use crate::commands::answer::{CommandError, print};
+use crate::commands::answer::{CommandError, Exchange, print, table};
 use beanpole_admin::clients::{caveats, certificate_end, last_contact};
-use beanpole_admin::table::aligned;
 use beanpole_admin::text::{escaped, is_safe};
 use beanpole_admin::{Client, RequestError};
 use beanpole_protocol::admin::{ClientStatus, ClientsPage, Reply};
@@ -11,7 +9,7 @@ use beanpole_protocol::admin::{ClientStatus, ClientsPage, Reply};
 pub(super) async fn run(exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
     match Client(exchange.member).clients().await {
         Ok(page) => {
-            print(&Reply::Clients(page.clone()), exchange.is_json, |_| table(&page), exchange.out)
+            print(&Reply::Clients(page.clone()), exchange.is_json, |_| text(&page), exchange.out)
                 .map(|()| true)
         }
         Err(RequestError::Refused(reason)) => exchange.show(&Reply::refused(reason)),
@@ -19,7 +17,7 @@ pub(super) async fn run(exchange: &mut Exchange<'_>) -> Result<bool, CommandErro
     }
 }
 
-fn table(page: &ClientsPage) -> String {
+fn text(page: &ClientsPage) -> String {
     let row = |client: &ClientStatus| {
         let cells = [
             client.name.clone(),
@@ -43,7 +41,6 @@ fn table(page: &ClientsPage) -> String {
         "CERTIFICATE ENDS",
         "PERMISSIONS",
     ];
-    let rows: Vec<_> =
-        [head.map(str::to_owned)].into_iter().chain(page.clients.iter().map(row)).collect();
-    format!("{}\n\n{}", aligned(&rows), caveats(page).join("\n")).trim_end().to_owned()
+    let rows = table(head, page.clients.iter().map(row));
+    format!("{rows}\n\n{}", caveats(page).join("\n")).trim_end().to_owned()
 }

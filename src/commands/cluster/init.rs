@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::exchange::Exchange;
-use crate::commands::answer::CommandError;
+use crate::commands::answer::{CommandError, Exchange};
 use beanpole_admin::{AskError, PEER_CONTACT_MAX, Route, status_when};
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{PHASE_SERVING, Request};

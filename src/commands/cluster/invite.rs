@@ -77,36 +77,8 @@ impl Arguments {
     }
 
     fn invite(self, target: &Target, is_json: bool) -> Result<(), SetupError> {
-        let Self {
-            agent,
-            mut allow,
-            admin,
-            monitor,
-            backup,
-            read_only,
-            fleet,
-            idle,
-            expires,
-            uses,
-        } = self;
-        let (role, client) = match (agent, admin) {
-            (Some(name), _) => (Role::Agent, Some((name, allow))),
-            (None, Some(name)) if read_only || !allow.is_empty() => {
-                if allow.is_empty() {
-                    allow.push("look=*".to_owned());
-                }
-                allow.push(INSPECT.to_owned());
-                (Role::Admin, Some((name, allow)))
-            }
-            (None, Some(name)) => {
-                (Role::Admin, Some((name, ADMIN_PERMISSIONS.map(str::to_owned).to_vec())))
-            }
-            (None, None) => match (backup, monitor) {
-                (Some(name), _) => (Role::Admin, Some((name, vec![BACKUP.to_owned()]))),
-                (None, Some(name)) => (Role::Monitor, Some((name, vec!["metrics".to_owned()]))),
-                (None, None) => (Role::Member, None),
-            },
-        };
+        let (role, client) = self.invited();
+        let Self { fleet, idle, expires, uses, .. } = self;
         let mut invitation = NewInvitation::new(role, client.clone(), expires, uses);
         if fleet {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
@@ -119,6 +91,24 @@ impl Arguments {
         }
         announce(&token, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
         Ok(())
+    }
+
+    /// The role, and for a client, its name and permissions.
+    fn invited(&self) -> (Role, Option<(String, Vec<String>)>) {
+        let owned = |words: &[&str]| Vec::from_iter(words.iter().map(ToString::to_string));
+        let of_admin = match self.allow.is_empty() {
+            false => [self.allow.clone(), owned(&[INSPECT])].concat(),
+            true if self.read_only => owned(&["look=*", INSPECT]),
+            true => owned(&ADMIN_PERMISSIONS),
+        };
+        let (role, name, allow) = match self {
+            Self { agent: Some(name), .. } => (Role::Agent, name, self.allow.clone()),
+            Self { admin: Some(name), .. } => (Role::Admin, name, of_admin),
+            Self { backup: Some(name), .. } => (Role::Admin, name, owned(&[BACKUP])),
+            Self { monitor: Some(name), .. } => (Role::Monitor, name, owned(&["metrics"])),
+            _ => return (Role::Member, None),
+        };
+        (role, Some((name.clone(), allow)))
     }
 
     /// Refuses each option that would have no effect. clap drops a `requires` if the required flag has a conflict.

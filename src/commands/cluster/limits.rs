@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::exchange::Exchange;
-use crate::commands::answer::CommandError;
+use crate::commands::answer::{CommandError, Exchange};
 use crate::commands::exit::say_now;
 use beanpole_admin::Client;
 use beanpole_admin::attention::STALE;

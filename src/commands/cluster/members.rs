@@ -1,9 +1,8 @@
-//! `beanpole cluster add`, `remove`, `replace` and `transfer`.
+//! `beanpole cluster remove` and `replace`.
 
 use clap::Args;
 
-use super::exchange::Exchange;
-use crate::commands::answer::CommandError;
+use crate::commands::answer::{CommandError, Exchange};
 use crate::commands::exit::say_now;
 use crate::commands::values::read_member;
 use beanpole_admin::membership::{is_conclusive, obstacle_to_removal};
@@ -18,14 +17,6 @@ const FORCE_HELP: &str =
 /// How often the status is read again before a refusal, and the pause in between. A member may just have stopped or returned.
 const RECHECKS_MAX: u32 = 6;
 const RECHECK_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
-
-/// Manual setup: add a waiting server to the cluster
-#[derive(Debug, Args)]
-pub(super) struct Add {
-    /// Its member address, HOST:PORT
-    #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
-    address: String,
-}
 
 /// Remove a member permanently
 #[derive(Debug, Args)]
@@ -53,20 +44,6 @@ pub(super) struct Replace {
     force: bool,
 }
 
-/// Transfer leadership to another member
-#[derive(Debug, Args)]
-pub(super) struct Transfer {
-    /// Its id (default: the most up-to-date member)
-    #[arg(value_name = "ID", value_parser = read_member)]
-    to: Option<u64>,
-}
-
-impl Add {
-    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
-        exchange.ask_and_show(Request::Add { address: self.address.clone() }).await
-    }
-}
-
 impl Remove {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         // Beforehand, because a member that removes itself exits.
@@ -75,19 +52,19 @@ impl Remove {
             Err(refusal) => return exchange.show(&refusal),
         };
         let has_ca_key = has_ca_key(exchange).await?;
-        let is_done = exchange.ask_and_show(Request::Remove { member: self.member }).await?;
-        if is_done && before.setup == Some(Setup::Declared) {
+        if !exchange.ask_and_show(Request::Remove { member: self.member }).await? {
+            return Ok(false);
+        }
+        if before.setup == Some(Setup::Declared) {
             say_now(
                 "note: unless you also remove it from the peer list, `peers`, its host joins again when it runs",
             );
         }
-        if is_done && let Some(warning) = fragility(&before, self.member) {
+        if let Some(warning) = fragility(&before, self.member) {
             say_now(&warning);
         }
-        if is_done {
-            say_now(&keys_warning(self.member, has_ca_key));
-        }
-        Ok(is_done)
+        say_now(&keys_warning(self.member, has_ca_key));
+        Ok(true)
     }
 }
 
@@ -103,12 +80,6 @@ impl Replace {
             say_now(&keys_warning(self.member, has_ca_key));
         }
         Ok(is_done)
-    }
-}
-
-impl Transfer {
-    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
-        exchange.ask_and_show(Request::Transfer { to: self.to }).await
     }
 }
 

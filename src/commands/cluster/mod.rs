@@ -4,8 +4,6 @@ mod certificates;
 mod check;
 mod clients;
 mod create;
-mod dismiss;
-mod exchange;
 mod init;
 mod invite;
 mod limits;
@@ -21,13 +19,14 @@ use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
 
-use self::exchange::Exchange;
-use super::answer::{CommandError, answered};
+use super::answer::{CommandError, Exchange, answered};
 use super::connection::{ConnectionArguments, Purpose, block_on};
 use super::exit::Step;
+use super::values::read_member;
 use beanpole_admin::AtMember;
+use beanpole_config::read_dialled;
 use beanpole_planted::Bug;
-use beanpole_protocol::admin::{Request, SetupRequest};
+use beanpole_protocol::admin::{AdviceKind, ProblemKind, Request, SetupRequest};
 
 /// Create, inspect and change a cluster
 #[derive(Debug, Args)]
@@ -50,14 +49,24 @@ enum Command {
     Status(status::Arguments),
     /// List the agents, operators and monitors, with their versions, last contacts and certificates
     Clients,
-    Add(members::Add),
+    /// Manual setup: add a waiting server to the cluster
+    Add {
+        /// Its member address, HOST:PORT
+        #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
+        address: String,
+    },
     Remove(members::Remove),
     Replace(members::Replace),
     Recover(recover::Arguments),
     /// Print the key that a restore needs to keep the access of agents and operators
     RecoveryKey,
     Certificates(certificates::Arguments),
-    Transfer(members::Transfer),
+    /// Transfer leadership to another member
+    Transfer {
+        /// Its id (default: the most up-to-date member)
+        #[arg(value_name = "ID", value_parser = read_member)]
+        to: Option<u64>,
+    },
     Check(check::Arguments),
     /// Show the memory budget of this member, and how much of each share is used
     Memory,
@@ -67,7 +76,15 @@ enum Command {
     Create(create::Arguments),
     Invite(invite::Arguments),
     Rotate(rotate::Arguments),
-    Dismiss(dismiss::Arguments),
+    /// Hide a piece of advice in `cluster status` until its cause changes, or for good if it recurs by design
+    Dismiss {
+        /// Its kind, as `cluster status` shows it. Of the problems, only queue-replaced can be dismissed
+        #[arg(value_name = "KIND", value_parser = [AdviceKind::NAMES, &[ProblemKind::QueueReplaced.name()]].concat())]
+        kind: String,
+        /// Show it again
+        #[arg(long)]
+        undo: bool,
+    },
     /// Activate the features of this release now instead of a day after the upgrade, which then cannot be undone
     FinishUpgrade,
 }
@@ -91,11 +108,10 @@ impl Arguments {
             Command::Create(it) => it.run(connection, bug),
             Command::Invite(it) => it.run(&connection),
             Command::Rotate(it) => it.run(&connection),
-            _ => answered(command.send(
-                &connection.target_for(command.purpose())?.member(),
-                connection.json,
-                &mut stdout(),
-            )),
+            _ => {
+                let member = connection.target_for(command.purpose())?.member();
+                answered(command.send(&member, connection.json, &mut stdout()))
+            }
         }
     }
 }
@@ -125,31 +141,30 @@ impl Command {
     ) -> Result<bool, CommandError> {
         let exchange = &mut Exchange { member, is_json, out };
         block_on(async {
-            match self {
-                Self::Init(it) => it.run(exchange).await,
-                Self::Status(it) => it.run(exchange).await,
-                Self::Clients => clients::run(exchange).await,
-                Self::Add(it) => it.run(exchange).await,
-                Self::Remove(it) => it.run(exchange).await,
-                Self::Replace(it) => it.run(exchange).await,
-                Self::Transfer(it) => it.run(exchange).await,
-                Self::Check(it) => it.run(exchange).await,
-                Self::Memory => exchange.ask_and_show(Request::Memory).await,
-                Self::History => exchange.ask_and_show(Request::History).await,
-                Self::Dismiss(it) => it.run(exchange).await,
-                Self::FinishUpgrade => {
-                    exchange.ask_and_show(Request::Setup(SetupRequest::FinishUpgrade)).await
+            let request = match self {
+                Self::Init(it) => return it.run(exchange).await,
+                Self::Status(it) => return it.run(exchange).await,
+                Self::Clients => return clients::run(exchange).await,
+                Self::Remove(it) => return it.run(exchange).await,
+                Self::Replace(it) => return it.run(exchange).await,
+                Self::Check(it) => return it.run(exchange).await,
+                Self::Limits(it) => return it.run(exchange).await,
+                Self::Add { address } => Request::Add { address: address.clone() },
+                Self::Transfer { to } => Request::Transfer { to: *to },
+                Self::Memory => Request::Memory,
+                Self::History => Request::History,
+                Self::Dismiss { kind, undo } => {
+                    Request::Setup(SetupRequest::Dismiss { kind: kind.clone(), is_undone: *undo })
                 }
-                Self::Limits(it) => it.run(exchange).await,
+                Self::FinishUpgrade => Request::Setup(SetupRequest::FinishUpgrade),
                 Self::Recover(_)
                 | Self::RecoveryKey
                 | Self::Rotate(_)
                 | Self::Certificates(_)
                 | Self::Create(_)
-                | Self::Invite(_) => {
-                    unreachable!("it is no request to a running member")
-                }
-            }
+                | Self::Invite(_) => unreachable!("it is no request to a running member"),
+            };
+            exchange.ask_and_show(request).await
         })
     }
 }

@@ -82,10 +82,7 @@ impl Arguments {
         let draft = host.new_draft().map_err(setup_failed)?;
         let made = backup::recover_in_place(dir, &draft, self.confirm.as_deref(), &say);
         let outcome = made.map_err(backup_failed)?;
-        Ok(NewCluster {
-            outcome,
-            previous: host.carry_out(&plan, 0).map_err(setup_failed)?.previous,
-            host,
-        })
+        let previous = host.carry_out(&plan, 0).map_err(setup_failed)?.previous;
+        Ok(NewCluster { host, outcome, previous })
     }
 }

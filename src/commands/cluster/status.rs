@@ -2,8 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
-use super::exchange::Exchange;
-use crate::commands::answer::{CommandError, print};
+use crate::commands::answer::{CommandError, Exchange, print};
 use crate::commands::exit::say_now;
 use beanpole_admin::attention::relevant;
 use beanpole_admin::table;

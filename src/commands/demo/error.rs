@@ -1,7 +1,7 @@
 //! The errors of a demo.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use beanpole_admin::AskError;
 use beanpole_config::ConfigError;
@@ -83,4 +83,9 @@ pub(super) enum DemoError {
     /// A member does not answer.
     #[error(transparent)]
     Ask(#[from] AskError),
+}
+
+pub(super) fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DemoError {
+    let path = path.to_owned();
+    move |source| DemoError::Io { action, path, source }
 }

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::error::DemoError;
+use super::error::{DemoError, io_error};
 use beanpole_config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, create_private_file, replace_file};
 use beanpole_system::named_path;
@@ -214,11 +214,6 @@ impl Ports {
         self.held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, port))?);
         Ok(port)
     }
-}
-
-fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DemoError {
-    let path = path.to_owned();
-    move |source| DemoError::Io { action, path, source }
 }
 
 #[cfg(test)]

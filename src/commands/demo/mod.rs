@@ -26,9 +26,9 @@ use beanpole_admin::{AtMember, Client, Route};
 use beanpole_config::{path_parser, shell_word};
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::disk::{Disk, RealDisk, replace_file};
+use beanpole_system::disk::{RealDisk, remove_if_there, replace_file};
 use beanpole_system::task;
-use error::DemoError;
+use error::{DemoError, io_error};
 use layout::{Layout, MEMBERS, Place};
 use process::Process;
 pub(super) use process::end_with_parent;
@@ -216,16 +216,11 @@ fn write_list(dir: &Path, listed: &[Listed<'_>]) -> Result<(), DemoError> {
     let written = serde_json::to_vec_pretty(listed)
         .map_err(io::Error::from)
         .and_then(|text| replace_file(&RealDisk, dir, LIST_NAME, &text));
-    written.map_err(|source| DemoError::Io { action: "write", path, source })
+    written.map_err(io_error("write", &path))
 }
 
 /// The file exists only while a demo runs, because its process ids may belong to others later.
 fn remove_list(dir: &Path) -> Result<(), DemoError> {
     let path = dir.join(LIST_NAME);
-    match RealDisk.remove(&path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(DemoError::Io { action: "remove", path, source })
-        }
-        _ => Ok(()),
-    }
+    remove_if_there(&RealDisk, &path).map_err(io_error("remove", &path))
 }

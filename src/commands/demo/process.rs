@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 
-use super::error::DemoError;
+use super::error::{DemoError, io_error};
 use super::layout::Place;
 use super::screen::tell;
 use beanpole_config::setting_variables;
@@ -29,7 +29,6 @@ pub(super) struct Process {
     /// For messages.
     name: String,
     child: Child,
-    status: Option<ExitStatus>,
 }
 
 impl Process {
@@ -50,27 +49,24 @@ impl Process {
 
     /// The log of the last run is kept with the extension `old`.
     fn start(name: String, arguments: &[&OsStr], log: &Path) -> Result<Self, DemoError> {
-        let failed = |action, source| DemoError::Io { action, path: log.to_owned(), source };
-        match RealDisk.rename(log, &log.with_extension("old")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(failed("rename", error));
-            }
-            _ => {}
+        if let Err(error) = RealDisk.rename(log, &log.with_extension("old"))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(io_error("rename", log)(error));
         }
-        let log = create_output_file(log).map_err(|source| failed("create", source))?;
-        let program =
-            std::env::current_exe().map_err(|source| failed("find the executable of", source))?;
+        let output = create_output_file(log).map_err(io_error("create", log))?;
+        let program = std::env::current_exe().map_err(io_error("find the executable of", log))?;
         let mut command = Command::new(program);
         command.args(arguments).arg("--end-with-parent").arg(std::process::id().to_string());
         // Variables would override the configuration files of all three.
         setting_variables().for_each(|name| {
             command.env_remove(name);
         });
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
         // In a process group of its own, it gets no Ctrl-C: the demo stops it.
         command.process_group(0);
-        let child = command.spawn().map_err(|source| failed("start the process of", source))?;
-        Ok(Self { name, child, status: None })
+        let child = command.spawn().map_err(io_error("start the process of", log))?;
+        Ok(Self { name, child })
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -79,11 +75,8 @@ impl Process {
 
     /// Its exit status, if it has ended.
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
-        if self.status.is_none() {
-            // If this fails, the process counts as running.
-            self.status = self.child.try_wait().ok().flatten();
-        }
-        self.status
+        // If this fails, the process counts as running.
+        self.child.try_wait().ok().flatten()
     }
 
     /// Fails with the end of its log if the member at `place` has ended.
@@ -97,9 +90,9 @@ impl Process {
         Err(DemoError::Ended { number, status: status.to_string(), log, tail })
     }
 
+    /// The process must not have [ended](Self::ended), because its id may then belong to another.
     fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        if let (Some(pid), None) = (pid, self.status) {
+        if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             // This fails only if the process has just ended. The next `ended` shows that.
             let _ = kill_process(pid, signal);
         }

@@ -1,32 +1,18 @@
 //! `beanpole token list`.
 
-use std::io::{Write, stdout};
-
-use clap::Args;
 use serde_json::json;
 
-use crate::commands::answer::{CommandError, answered, print, show};
-use crate::commands::connection::{ConnectionArguments, Purpose, block_on};
-use crate::commands::exit::{Step, say_now};
+use crate::commands::answer::{self, CommandError, Exchange, print};
+use crate::commands::exit::say_now;
+use beanpole_admin::Client;
 use beanpole_admin::clients::{caveats, last_contact};
-use beanpole_admin::table::{aligned, shown, span};
-use beanpole_admin::{AtMember, Client};
+use beanpole_admin::table::span;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientStatus, ClientsPage, Reply, Request, TokenStatus,
 };
 
-/// List the tokens and invitations that the cluster stores
-#[derive(Debug, Args)]
-pub(super) struct Arguments {}
-
-impl Arguments {
-    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
-        let member = connection.target_for(Purpose::Look)?.member();
-        answered(block_on(list(&member, connection.json, &mut stdout())))
-    }
-}
-
-async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<bool, CommandError> {
+pub(super) async fn run(exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+    let member = exchange.member;
     let is_stale = Client(member).may_be_stale().await;
     let mut all: Vec<TokenStatus> = Vec::new();
     loop {
@@ -34,7 +20,7 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
         match member.ask(&Request::Access(AccessRequest::Tokens { after })).await? {
             Reply::Access(AccessReply::Tokens { tokens }) if tokens.is_empty() => break,
             Reply::Access(AccessReply::Tokens { tokens }) => all.extend(tokens),
-            other => return show(&other, is_json, shown, out),
+            other => return exchange.show(&other),
         }
     }
     if is_stale {
@@ -57,7 +43,7 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
     let text = |_: &_| {
         format!("{}\n\n{}", table(&all, &seen), caveats(&seen).join("\n")).trim_end().to_owned()
     };
-    print(&json, is_json, text, out).map(|()| true)
+    print(&json, exchange.is_json, text, exchange.out).map(|()| true)
 }
 
 fn latest_use<'a>(seen: &'a ClientsPage, name: &str) -> Option<&'a ClientStatus> {
@@ -93,9 +79,8 @@ fn table(tokens: &[TokenStatus], seen: &ClientsPage) -> String {
             token.allow.clone(),
         ]
     };
-    let head = ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "LAST CONTACT", "PERMISSIONS"]
-        .map(str::to_owned);
-    aligned(&[head].into_iter().chain(tokens.iter().map(row)).collect::<Vec<_>>())
+    let head = ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "LAST CONTACT", "PERMISSIONS"];
+    answer::table(head, tokens.iter().map(row))
 }
 
 #[cfg(test)]

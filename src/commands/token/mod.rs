@@ -6,9 +6,12 @@ mod new;
 mod revoke;
 mod set;
 
+use std::io::stdout;
+
 use clap::{Args, Subcommand};
 
-use super::connection::ConnectionArguments;
+use super::answer::{Exchange, answered};
+use super::connection::{ConnectionArguments, Purpose, block_on};
 use super::exit::Step;
 
 /// Create, list, change and revoke the tokens of clients
@@ -25,18 +28,27 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     New(new::Arguments),
-    List(list::Arguments),
+    /// List the tokens and invitations that the cluster stores
+    List,
     Set(set::Arguments),
     Revoke(revoke::Arguments),
 }
 
 impl Arguments {
     pub(super) fn run(self) -> Step {
-        match self.command {
-            Command::New(it) => it.run(&self.connection),
-            Command::List(it) => it.run(&self.connection),
-            Command::Set(it) => it.run(&self.connection),
-            Command::Revoke(it) => it.run(&self.connection),
-        }
+        let Self { command, connection } = self;
+        let purpose = match command {
+            Command::New(it) => return it.run(&connection),
+            Command::List => Purpose::Look,
+            Command::Set(_) | Command::Revoke(_) => Purpose::Change,
+        };
+        let member = &connection.target_for(purpose)?.member();
+        let exchange = &mut Exchange { member, is_json: connection.json, out: &mut stdout() };
+        answered(match command {
+            Command::New(_) => unreachable!("it has found its own target"),
+            Command::List => block_on(list::run(exchange)),
+            Command::Set(it) => block_on(it.run(exchange)),
+            Command::Revoke(it) => block_on(it.run(exchange)),
+        })
     }
 }

@@ -7,11 +7,10 @@ use clap::Args;
 use serde_json::json;
 
 use super::file;
-use crate::commands::answer::{CommandError, answered, print};
+use crate::commands::answer::{answered, print};
 use crate::commands::connection::{ConnectionArguments, Purpose, Target, block_on};
 use crate::commands::exit::{Step, failed, say, usage};
 use crate::commands::values::{read_name, read_right};
-use beanpole_admin::AtMember;
 use beanpole_protocol::admin::{AccessRequest, Reply, Request};
 use beanpole_server::access::Rights;
 use beanpole_setup::{Layout, Secret};
@@ -42,18 +41,17 @@ impl Arguments {
         let Some(target) = self.target(connection)? else {
             return self.create_for_file(is_json, out).map(|text| say(&text)).map_err(failed);
         };
-        match block_on(self.create_in_cluster(&target.member(), is_json, out)) {
-            Ok(Err(refusal)) => Err(failed(refusal)),
-            created => answered(created.map(|_| true)),
-        }
-    }
-
-    /// Makes a token. Returns what the client needs, and the line for the server.
-    fn make(&self) -> (String, String) {
         let Self { name, allow, .. } = self;
         let secret = Secret::random(32);
-        let rights = Rights::read(allow.iter().map(String::as_str)).expect("each was checked");
-        (format!("{name} {}", secret.text()), format!("{name}: {}{rights}", secret.hash()))
+        let request = AccessRequest::NewToken { name: name.clone(), hash: secret.hash(), allow };
+        let line = |_: &_| format!("{name} {}", secret.text());
+        let json = json!({"name": name, "token": secret.text()});
+        answered(match block_on(target.member().ask(&Request::Access(request))) {
+            // A refusal must not go to standard output, which is usually a token file.
+            Ok(Reply::Refused { reason, .. }) => return Err(failed(reason)),
+            Ok(_) => print(&json, is_json, line, out).map(|()| true),
+            Err(error) => Err(error.into()),
+        })
     }
 
     /// The cluster that stores the token. `None` if a tokens file does: a flag asks for that, or no option names a
@@ -76,38 +74,17 @@ impl Arguments {
         }
     }
 
-    /// Prints `NAME TOKEN` once the cluster has its hash. The error is the cluster's refusal, which must not go to
-    /// `out`: that is usually a token file.
-    async fn create_in_cluster(
-        &self,
-        member: &AtMember,
-        is_json: bool,
-        out: &mut dyn Write,
-    ) -> Result<Result<(), String>, CommandError> {
-        let Self { name, allow, .. } = self;
-        let secret = Secret::random(32);
-        let request = AccessRequest::NewToken {
-            name: name.clone(),
-            hash: secret.hash(),
-            allow: allow.clone(),
-        };
-        if let Reply::Refused { reason, .. } = member.ask(&Request::Access(request)).await? {
-            return Ok(Err(reason));
-        }
-        let line = |_: &_| format!("{name} {}", secret.text());
-        print(&json!({"name": name, "token": secret.text()}), is_json, line, out).map(Ok)
-    }
-
     /// Creates a token, writes it to `output`, and adds it to the file of `--tokens`. Returns the text for stderr.
     ///
     /// # Errors
     ///
     /// The file is invalid, has this name already or cannot be replaced, or `output` fails.
     fn create_for_file(&self, is_json: bool, output: &mut dyn Write) -> io::Result<String> {
-        let (credentials, line) = self.make();
-        let secret = credentials.rsplit(' ').next();
-        let json = json!({"name": self.name, "token": secret, "line": line});
-        let text = if is_json { json.to_string() } else { credentials };
+        let (name, secret) = (&self.name, Secret::random(32));
+        let rights = Rights::read(self.allow.iter().map(String::as_str)).expect("each was checked");
+        let (token, line) = (secret.text(), format!("{name}: {}{rights}", secret.hash()));
+        let json = json!({"name": name, "token": token, "line": line});
+        let text = if is_json { json.to_string() } else { format!("{name} {token}") };
         let mut print = || {
             let printed = writeln!(output, "{text}").and_then(|()| output.flush());
             printed.map_err(|error| io::Error::other(format!("cannot print the token: {error}")))

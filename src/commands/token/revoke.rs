@@ -1,18 +1,15 @@
 //! `beanpole token revoke`.
 
-use std::io::stdout;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::commands::answer::{CommandError, answered, print, show};
-use crate::commands::connection::{ConnectionArguments, block_on};
-use crate::commands::exit::Step;
+use crate::commands::answer::{CommandError, Exchange, print};
+use beanpole_admin::Client;
 use beanpole_admin::clients::last_contact;
 use beanpole_admin::table::{shown, span};
-use beanpole_admin::{AtMember, Client};
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientStatus, ClientsPage, Reply, Request, Revocation,
 };
@@ -40,19 +37,14 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
-        let member = connection.target()?.member();
-        answered(block_on(self.revoke(&member, connection.json)))
-    }
-
-    async fn revoke(self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
-        let Self { name, all } = self;
+    pub(super) async fn run(self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let (Self { name, all }, member) = (self, exchange.member);
         // This must not hold up an urgent revocation.
         let seen = timeout(USE_LIMIT, Client(member).clients()).await.ok().and_then(Result::ok);
         let request = AccessRequest::Retire { name: name.clone(), all };
         let report = match member.ask(&Request::Access(request)).await? {
             Reply::Access(AccessReply::Revoked(report)) => report,
-            reply => return show(&reply, is_json, shown, &mut stdout()),
+            reply => return exchange.show(&reply),
         };
         let mut json = json!(report);
         (json["reply"], json["text"]) = ("done".into(), format!("revoked {name}").into());
@@ -60,7 +52,7 @@ impl Arguments {
         seen.clients.retain(|it| report.revoked.contains(&it.name));
         json["clients"] = json!(seen.clients);
         let text = |_: &_| shown(&Reply::Done { text: described(&name, &report) + &uses(&seen) });
-        print(&json, is_json, text, &mut stdout()).map(|()| true)
+        print(&json, exchange.is_json, text, exchange.out).map(|()| true)
     }
 }
 

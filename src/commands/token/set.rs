@@ -1,15 +1,14 @@
 //! `beanpole token set`.
 
-use std::io::{IsTerminal, stdin, stdout};
+use std::io::{IsTerminal, stdin};
 
 use clap::Args;
 use serde_json::json;
 
 use super::revoke::{CLOSED_FLEETS_NOTE, FORMER_ADMIN_ADVICE, REMAINING_NOTE};
 use crate::commands::announcement::note_missing_put;
-use crate::commands::answer::{CommandError, answered, print, show};
-use crate::commands::connection::{ConnectionArguments, block_on};
-use crate::commands::exit::{Step, say, say_now};
+use crate::commands::answer::{CommandError, Exchange, print};
+use crate::commands::exit::{say, say_now};
 use crate::commands::values::{is_yes, read_right};
 use beanpole_admin::AtMember;
 use beanpole_admin::table::shown;
@@ -52,16 +51,12 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
-        let member = connection.target()?.member();
-        answered(block_on(self.set(&member, connection.json)))
-    }
-
-    async fn set(mut self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
+    pub(super) async fn run(mut self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let member = exchange.member;
         if !self.add.is_empty()
             && let Err(refusal) = self.keep_permissions(member).await?
         {
-            return show(&refusal, is_json, shown, &mut stdout());
+            return exchange.show(&refusal);
         }
         // It is easy to mistake --allow for an addition.
         if !self.dry_run
@@ -73,12 +68,7 @@ impl Arguments {
             say_now(&self.described(&plan, true));
             say("Continue? [y/N] ");
             if !is_yes(&mut stdin().lock()) {
-                return show(
-                    &Reply::refused("not confirmed: nothing was changed"),
-                    is_json,
-                    shown,
-                    &mut stdout(),
-                );
+                return exchange.show(&Reply::refused("not confirmed: nothing was changed"));
             }
         }
         match self.ask(member, self.dry_run).await? {
@@ -88,9 +78,9 @@ impl Arguments {
                 json["dry_run"] = self.dry_run.into();
                 let text =
                     |_: &_| shown(&Reply::Done { text: self.described(&report, self.dry_run) });
-                print(&json, is_json, text, &mut stdout()).map(|()| true)
+                print(&json, exchange.is_json, text, exchange.out).map(|()| true)
             }
-            Err(refusal) => show(&refusal, is_json, shown, &mut stdout()),
+            Err(refusal) => exchange.show(&refusal),
         }
     }
 

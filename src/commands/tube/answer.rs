@@ -17,22 +17,20 @@ pub(super) enum Answer {
     /// Bytes that are written as they are.
     Body(JobBody),
     /// A refusal to show a job, with what the records say about it.
-    Gone {
-        id: u64,
-        reason: String,
-        found: Option<FinishedPage>,
-    },
+    Gone(Gone),
     Change(Outcome),
     Rules(RulesReport),
 }
 
 /// Scripts poll for the refusal, so the record is only an additional field.
 #[derive(serde::Serialize)]
-struct Gone {
+pub(super) struct Gone {
+    #[serde(skip)]
+    pub(super) id: u64,
     #[serde(flatten)]
-    refusal: Reply,
+    pub(super) refusal: Reply,
     #[serde(skip_serializing_if = "Option::is_none")]
-    finished: Option<FinishedPage>,
+    pub(super) finished: Option<FinishedPage>,
 }
 
 impl Answer {
@@ -41,12 +39,9 @@ impl Answer {
         match self {
             Self::Reply(reply) => show(&reply, is_json, table::text, out),
             Self::Failed(reply) => show(&reply, is_json, failed_text, out),
-            Self::Gone { id, reason, found } => {
-                let record = found
-                    .as_ref()
-                    .map(|page| format!("\n{}", finished::record(id, page)))
-                    .unwrap_or_default();
-                let gone = Gone { refusal: Reply::refused(reason), finished: found };
+            Self::Gone(gone) => {
+                let record = gone.finished.as_ref().map(|page| finished::record(gone.id, page));
+                let record = record.map(|text| format!("\n{text}")).unwrap_or_default();
                 print(&gone, is_json, |it| table::text(&it.refusal) + &record, out).map(|()| false)
             }
             Self::Body(body) => Ok(unless_closed(out.write_all(&body.0)).map(|()| true)?),

@@ -9,6 +9,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use beanpole_admin::RequestError;
+use beanpole_admin::table::word;
 use beanpole_protocol::admin::{
     FailedSelection, JobChange, JobChangeRequest, JobSelection, JobSort, JobState, JobStatus,
     JobsChanged, JobsRequest, PAGE_MAX, TubesRequest,
@@ -17,8 +18,7 @@ use beanpole_protocol::{TubeName, TubePattern};
 
 use super::member::Member;
 use super::selection::Choice;
-use crate::commands::values::is_yes;
-use crate::commands::values::read_tube;
+use crate::commands::values::{is_yes, read_tube};
 use beanpole_system::clock::since_boot;
 use beanpole_system::progress::say;
 
@@ -52,7 +52,7 @@ pub(super) struct Change {
 pub(super) struct ToTube {
     /// The destination tube
     #[arg(long, value_name = "TUBE", value_parser = read_tube)]
-    to: TubeName,
+    pub(super) to: TubeName,
 
     #[command(flatten)]
     pub(super) jobs: Change,
@@ -117,16 +117,6 @@ impl Change {
         let options =
             Options { is_dry_run: self.dry_run, is_confirmed: self.choice.yes, rate: None };
         change(member, self.choice.of(self.tubes.as_ref()), what, options).await
-    }
-}
-
-impl ToTube {
-    pub(super) async fn run(
-        &self,
-        member: &Member,
-        what: fn(String) -> JobChange,
-    ) -> Result<Outcome, RequestError> {
-        self.jobs.run(member, what(self.to.to_string())).await
     }
 }
 
@@ -217,10 +207,8 @@ async fn warn_of_failed_jobs(member: &Member, selection: &JobSelection, change: 
     if !matches!(change, JobChange::Kick | JobChange::MoveTo(_)) {
         return;
     }
-    let failed = member
-        .client
-        .failed(FailedSelection { tubes: selection.tubes.clone(), ..FailedSelection::default() })
-        .await;
+    let request = FailedSelection { tubes: selection.tubes.clone(), ..FailedSelection::default() };
+    let failed = member.client.failed(request).await;
     let is_selected =
         |tube: &str| TubePattern::new(&selection.tubes).ok().is_none_or(|it| it.matches(tube));
     if failed.is_ok_and(|it| it.groups.iter().any(|group| is_selected(&group.tube))) {
@@ -297,7 +285,7 @@ fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelectio
         return Err(RequestError::Refused(format!("too many ids: at most {PAGE_MAX} are allowed")));
     }
     if let Some(state) = selection.states.iter().find(|state| !possible.contains(state)) {
-        let state = state_name(*state);
+        let state = word(state);
         return Err(RequestError::Refused(format!("{state} jobs cannot be {}", done(change))));
     }
     let meant = if selection.ids.is_empty() { change.default_states() } else { possible };
@@ -369,7 +357,7 @@ async fn count(
 
 /// A total alone would hide that delayed and buried jobs are among them.
 fn count_by_state(states: &[JobState], jobs_in: impl Fn(JobState) -> u64) -> String {
-    let counts = states.iter().map(|state| (jobs_in(*state), state_name(*state)));
+    let counts = states.iter().map(|state| (jobs_in(*state), word(state)));
     let parts: Vec<_> = counts
         .filter(|(jobs, _)| *jobs > 0)
         .map(|(jobs, state)| format!("{jobs} {state}"))
@@ -378,10 +366,6 @@ fn count_by_state(states: &[JobState], jobs_in: impl Fn(JobState) -> u64) -> Str
         true => format!(" ({}; --state selects by state)", parts.join(", ")),
         false => String::new(),
     }
-}
-
-fn state_name(state: JobState) -> String {
-    format!("{state:?}").to_lowercase()
 }
 
 /// What happens to the jobs.

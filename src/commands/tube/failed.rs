@@ -18,11 +18,6 @@ use super::selection::{
 use crate::commands::values::read_tube;
 use beanpole_system::progress::say;
 
-const REASONS: [&str; 6] = {
-    let [first, second, third, fourth, fifth, sixth] = FailureReason::ALL;
-    [first.name(), second.name(), third.name(), fourth.name(), fifth.name(), sixth.name()]
-};
-
 /// List failed and buried jobs with their origin and reason
 #[derive(Debug, Args)]
 pub(super) struct Failed {
@@ -31,7 +26,7 @@ pub(super) struct Failed {
     pub(super) tubes: Option<TubePattern>,
 
     /// Only jobs that failed for this reason
-    #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&REASONS))]
+    #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&FailureReason::ALL.map(FailureReason::name)))]
     reason: Option<FailureReason>,
 
     #[command(flatten)]
@@ -67,7 +62,7 @@ pub(super) struct Retry {
     choice: Choice,
 
     /// Only jobs that failed for this reason
-    #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&REASONS))]
+    #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&FailureReason::ALL.map(FailureReason::name)))]
     reason: Option<FailureReason>,
 
     /// Retry at most this many jobs per second

@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::member::{Member, tell_of_more};
 use super::selection::{AFTER_HELP, pattern, word};
+use crate::commands::answer;
 use beanpole_admin::RequestError;
 use beanpole_admin::finished::{class, coverage, date, deleter, duration, fate};
 use beanpole_admin::table::{aligned, span};
@@ -120,10 +121,8 @@ pub(super) fn table(page: &FinishedPage) -> String {
         ];
         cells.map(|cell| escaped(&cell, is_safe))
     };
-    let head =
-        ["ID", "TUBE", "DELETED", "BY", "WAITED", "RAN", "ATTEMPTS", "CLASS"].map(str::to_owned);
-    let rows: Vec<_> = [head].into_iter().chain(page.jobs.iter().map(row)).collect();
-    format!("{}\n\n{}", aligned(&rows), coverage(page).join("\n"))
+    let head = ["ID", "TUBE", "DELETED", "BY", "WAITED", "RAN", "ATTEMPTS", "CLASS"];
+    format!("{}\n\n{}", answer::table(head, page.jobs.iter().map(row)), coverage(page).join("\n"))
 }
 
 /// What became of one job.

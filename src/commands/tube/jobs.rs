@@ -3,7 +3,7 @@
 use clap::Args;
 use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
 
-use super::answer::Answer;
+use super::answer::{Answer, Gone};
 use super::member::Member;
 use super::selection::{AFTER_HELP, CONTAINS_HELP, Filter, IDS_HELP, JobList};
 use beanpole_admin::RequestError;
@@ -85,8 +85,9 @@ impl Job {
     pub(super) async fn run(&self, member: &Member) -> Result<Answer, RequestError> {
         let job = match member.client.job(self.id, u64::MAX).await {
             Err(RequestError::Refused(reason)) if !self.raw => {
-                let found = member.client.record_of(self.id, &reason).await;
-                return Ok(Answer::Gone { id: self.id, reason, found });
+                let finished = member.client.record_of(self.id, &reason).await;
+                let refusal = Reply::refused(reason);
+                return Ok(Answer::Gone(Gone { id: self.id, refusal, finished }));
             }
             job => job?,
         };

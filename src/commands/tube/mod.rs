@@ -162,11 +162,15 @@ impl Command {
             Self::Kick(it) => Answer::Change(it.run(member, JobChange::Kick).await?),
             Self::Bury(it) => Answer::Change(it.run(member, JobChange::Bury).await?),
             Self::Release(it) => Answer::Change(it.run(member, JobChange::Release).await?),
-            Self::Move(it) => Answer::Change(it.run(member, JobChange::MoveTo).await?),
-            Self::Copy(it) => Answer::Change(it.run(member, JobChange::CopyTo).await?),
+            Self::Move(it) => {
+                Answer::Change(it.jobs.run(member, JobChange::MoveTo(it.to.to_string())).await?)
+            }
+            Self::Copy(it) => {
+                Answer::Change(it.jobs.run(member, JobChange::CopyTo(it.to.to_string())).await?)
+            }
             Self::Put(it) => Answer::Reply(it.run(member).await?),
-            Self::Pause(it) => Answer::Reply(it.run(member).await?),
-            Self::Resume(it) => Answer::Reply(it.run(member).await?),
+            Self::Pause(it) => Answer::Reply(member.client.ask(it.request()).await?),
+            Self::Resume(it) => Answer::Reply(member.client.ask(it.request()).await?),
             Self::Show(it) => Answer::Rules(it.run(member).await?),
             Self::Set(it) => Answer::Rules(it.run(member).await?),
             Self::Failed(it) => Answer::Failed(it.run(member).await?),

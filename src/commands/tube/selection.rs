@@ -85,10 +85,10 @@ pub(super) fn pattern(tubes: Option<&TubePattern>) -> String {
 
 /// Reads one of some words, which JSON has, too.
 pub(super) fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
-    words: &'static [&'static str],
-) -> impl TypedValueParser<Value = T> {
+    words: &[&'static str],
+) -> impl TypedValueParser<Value = T> + use<T> {
     let read = |word: String| {
         serde_json::from_value(word.to_lowercase().into()).expect("JSON has the same words")
     };
-    PossibleValuesParser::new(words).map(read)
+    PossibleValuesParser::new(words.to_vec()).map(read)
 }

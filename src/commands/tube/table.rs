@@ -7,6 +7,7 @@ use beanpole_protocol::admin::{
 use beanpole_protocol::{TubePattern, rule_name};
 
 use super::body;
+use crate::commands::answer::table;
 use beanpole_admin::inheritance::SourcedRule;
 use beanpole_admin::table::{aligned, shown, span, word};
 use beanpole_admin::text::{escaped, is_safe};
@@ -141,13 +142,6 @@ fn optional(text: Option<String>) -> String {
     text.as_deref().map_or_else(|| NONE.to_owned(), user_text)
 }
 
-fn table<const COLUMNS: usize>(
-    headings: [&str; COLUMNS],
-    rows: impl Iterator<Item = [String; COLUMNS]>,
-) -> String {
-    aligned(&std::iter::once(headings.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
-}
-
 fn tube(tube: &TubeStatus) -> [String; 12] {
     [
         user_text(&tube.name),
@@ -202,7 +196,7 @@ fn facts(JobDetails { job, holder, is_overdue, .. }: &JobDetails) -> String {
         ("id", job.id.to_string()),
         ("tube", user_text(&job.tube)),
         ("state", word(&job.state)),
-        ("reserved by", holder.as_deref().map_or_else(|| NONE.to_owned(), user_text)),
+        ("reserved by", optional(holder.clone())),
         ("priority", job.priority.to_string()),
         ("age", span(job.age)),
         ("delay", format!("{} s", job.delay)),

@@ -63,18 +63,14 @@ impl List {
 }
 
 impl Pause {
-    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
-        pause(member, &self.tubes, self.seconds.unwrap_or(u32::MAX)).await
+    pub(super) fn request(&self) -> Request {
+        let seconds = self.seconds.unwrap_or(u32::MAX);
+        Request::Pause(PauseRequest { tubes: self.tubes.to_string(), seconds })
     }
 }
 
 impl Resume {
-    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
-        pause(member, &self.tubes, 0).await
+    pub(super) fn request(&self) -> Request {
+        Request::Pause(PauseRequest { tubes: self.tubes.to_string(), seconds: 0 })
     }
-}
-
-async fn pause(member: &Member, tubes: &TubePattern, seconds: u32) -> Result<Reply, RequestError> {
-    let pause = PauseRequest { tubes: tubes.to_string(), seconds };
-    member.client.ask(Request::Pause(pause)).await
 }
