@@ -5,14 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use beanpole_protocol::TubeName;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::error::{ClientError, End};
 use super::members::Tasks;
 use super::options::{Options, OptionsError};
-use super::reports::Reports;
 use super::security::Security;
 use super::session::Session;
-use super::state::{Members, Proxy, SharedSession};
+use super::state::{Members, Outage, Proxy, SharedSession};
 
 /// A client of one cluster.
 ///
@@ -50,7 +51,9 @@ impl Client {
     ) -> Result<Self, OptionsError> {
         let addresses: Vec<String> = addresses.into_iter().map(Into::into).collect();
         options.check(addresses.len())?;
-        Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security, None, None)))))
+        let (addresses, security) = (watch::Sender::new(addresses), watch::Sender::new(security));
+        let members = Members { addresses, options, security, ..Members::default() };
+        Ok(Self(Arc::new(Tasks::start(members))))
     }
 
     /// Creates the client of a proxy, which may have to accept connections before it knows its cluster.
@@ -68,13 +71,10 @@ impl Client {
     /// [`OptionsError`] if an option is out of range.
     pub fn for_proxy(options: Options, fail_after: Option<Duration>) -> Result<Self, OptionsError> {
         options.check(1)?;
-        Ok(Self(Arc::new(Tasks::start(Members::new(
-            Vec::new(),
-            options,
-            Security::default(),
-            fail_after,
-            Some(Reports::default()),
-        )))))
+        let outage = Arc::new(Outage { fail_after, ..Outage::default() });
+        let members =
+            Members { options, outage, reports: Some(Mutex::default()), ..Members::default() };
+        Ok(Self(Arc::new(Tasks::start(members))))
     }
 
     /// Whether any member answers at the moment.
@@ -96,7 +96,7 @@ impl Client {
     /// Makes it one of a few proxies among which users choose. While it [fails fast](Self::is_failing_fast), it ends the
     /// waiting sessions that hold no job, instead of keeping them for [`Options::patience`]. It also redials promptly.
     pub fn share(&self) {
-        self.0.members.outage.is_shared.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.0.members.outage.is_shared.store(true, Ordering::Relaxed);
     }
 
     /// Whether an outage has reached the limit that [`Self::for_proxy`] has set.
@@ -149,8 +149,8 @@ impl Client {
 
     async fn open(&self, proxy: Option<Proxy>) -> Result<Session, ClientError> {
         let members = &self.0.members;
-        let (shared, begun) = SharedSession::new(members.options().lease_millis(), proxy);
-        let session = Session::new(Arc::clone(&shared), Arc::clone(&self.0));
+        let (shared, begun) = SharedSession::new(members.options.lease_millis(), proxy);
+        let session = Session { shared: Arc::clone(&shared), tasks: Arc::clone(&self.0) };
         members.carry(Arc::clone(&shared));
         shared.follow_outage();
         begun.await.unwrap_or(Err(End::Closed))?;
@@ -161,7 +161,7 @@ impl Client {
     /// until the first connection is established.
     #[must_use]
     pub fn job_size_max(&self) -> u32 {
-        self.0.members.job_size_max()
+        self.0.members.job_size_max.load(Ordering::Relaxed)
     }
 
     /// The largest body in bytes that any answering member accepts; `None` during an outage. Members differ while a
@@ -169,7 +169,7 @@ impl Client {
     #[must_use]
     pub fn largest_job_size(&self) -> Option<u32> {
         let roster = self.0.members.roster.lock();
-        roster.trunks.iter().filter(|it| !it.is_silent()).map(|it| it.job_size_max()).max()
+        roster.trunks.iter().filter(|it| !it.is_silent()).map(|it| it.job_size_max).max()
     }
 
     /// Whether an answering member has said that the client lacks the permission `look` for this tube. A change of
@@ -203,7 +203,7 @@ impl Client {
     /// [`OptionsError::Members`] if there are no addresses or more than
     /// [`MEMBERS_MAX`](super::MEMBERS_MAX).
     pub fn set_members(&self, addresses: &[String]) -> Result<(), OptionsError> {
-        self.0.members.options().check(addresses.len())?;
+        self.0.members.options.check(addresses.len())?;
         self.0.set_addresses(addresses);
         Ok(())
     }

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,17 +17,14 @@ use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
 use super::error::End;
-use super::options::Options;
 use super::pace::Backoff;
-use super::reports::Reports;
 use super::security::Security;
-use super::shared::AttachOutcome;
-use super::state::{Detached, Members, Outage, Roster, SharedSession, Trunk};
+use super::state::{Detached, Members, Roster, SharedSession, Trunk};
 use super::trunk::{DialError, Dialled, dial};
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random::{self, jittered};
 use beanpole_system::task;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// The most sessions that one member is asked to carry at a time.
 const ASKING_MAX: usize = 256;
@@ -61,7 +58,8 @@ pub(super) struct Tasks {
 
 impl Tasks {
     /// Starts the tasks: one for each connection, and one that watches them all.
-    pub(super) fn start(members: Arc<Members>) -> Self {
+    pub(super) fn start(members: Members) -> Self {
+        let members = Arc::new(members);
         let watched = Arc::clone(&members);
         let watch =
             task::spawn(async move { tokio::join!(watched.watch(), watched.time_outages()) })
@@ -90,7 +88,8 @@ impl Tasks {
 
     fn keep_all(&self) {
         let mut handles = self.handles.lock();
-        for at in handles.len() - 1..self.members.count() {
+        let places = self.members.addresses.borrow().len();
+        for at in handles.len() - 1..places {
             handles.push(task::spawn(Arc::clone(&self.members).keep(at)).abort_handle());
         }
     }
@@ -104,53 +103,16 @@ impl Drop for Tasks {
 }
 
 impl Members {
-    pub(super) fn new(
-        addresses: Vec<String>,
-        options: Options,
-        security: Security,
-        fail_after: Option<Duration>,
-        reports: Option<Reports>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            outage: Outage::new(fail_after),
-            reports: reports.map(Mutex::new),
-            addresses: watch::Sender::new(addresses),
-            view: watch::Sender::default(),
-            fleet_size: AtomicU32::new(0),
-            options,
-            security: watch::Sender::new(security),
-            roster: Mutex::default(),
-            job_size_max: AtomicU32::new(0),
-            order: Arc::default(),
-            connections: AtomicU64::new(0),
-            losses: AtomicU64::new(0),
-            dial_failures: AtomicU64::new(0),
-            cut_off_by_tls: Notify::new(),
-        })
-    }
-
-    pub(super) fn options(&self) -> &Options {
-        &self.options
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.addresses.borrow().len()
-    }
-
-    pub(super) fn job_size_max(&self) -> u32 {
-        self.job_size_max.load(Ordering::Relaxed)
-    }
-
     /// How many sessions each member carries, in the order of the addresses; `None` if it is not connected.
     pub(super) fn sessions(&self) -> Vec<(String, Option<usize>)> {
         let (places, roster) = (self.addresses.borrow().clone(), self.roster.lock());
-        let of = |member| roster.trunks.iter().find(|trunk| trunk.member() == member);
+        let of = |member| roster.trunks.iter().find(|trunk| trunk.member == member);
         let places = places.into_iter().enumerate().filter(|(_, address)| !address.is_empty());
         places.map(|(member, address)| (address, of(member).map(|it| it.sessions()))).collect()
     }
 
     fn is_connected(&self, member: usize) -> bool {
-        self.roster.lock().trunks.iter().any(|trunk| trunk.member() == member)
+        self.roster.lock().trunks.iter().any(|trunk| trunk.member == member)
     }
 
     /// Whether any member answers in time.
@@ -173,13 +135,10 @@ impl Members {
     /// Attaches detached sessions, as far as members may be asked at the moment.
     pub(super) fn settle(&self) {
         while let Some((detached, trunk)) = self.next_to_settle() {
-            match detached.session.attach(&trunk) {
-                AttachOutcome::Asked | AttachOutcome::NotNeeded => {}
-                AttachOutcome::ConnectionEnded => {
-                    // The task of the connection is about to remove it, and calls this again.
-                    self.roster.lock().detached.push_front(detached);
-                    return;
-                }
+            if detached.session.attach(&trunk).is_err() {
+                // The task of the connection is about to remove it, and calls this again.
+                self.roster.lock().detached.push_front(detached);
+                return;
             }
         }
     }
@@ -197,7 +156,7 @@ impl Members {
     }
 
     fn move_session(&self, session: &Arc<SharedSession>, from: &Arc<Trunk>, to: &Arc<Trunk>) {
-        if session.move_from(from) && session.attach(to) == AttachOutcome::ConnectionEnded {
+        if session.move_from(from) && session.attach(to).is_err() {
             self.carry(Arc::clone(session));
         }
     }

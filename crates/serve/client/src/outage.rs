@@ -1,11 +1,10 @@
 //! Measures for how long no member has served, and makes a proxy fail fast once that is too long.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use beanpole_system::clock::since_boot;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::state::{Members, Outage, Service};
@@ -16,13 +15,14 @@ const FAILOVER_MAX: Duration = Duration::from_millis(1500);
 /// A proxy that found the cluster later than the others would lose a floating address, and its workers their jobs.
 const SHARED_REDIAL_MAX: Duration = Duration::from_millis(250);
 
-impl Outage {
+impl Default for Service {
     /// A client begins without service.
-    pub(super) fn new(fail_after: Option<Duration>) -> Arc<Self> {
-        let service = watch::Sender::new(Service::LostAt(since_boot()));
-        Arc::new(Self { fail_after, is_shared: AtomicBool::new(false), service })
+    fn default() -> Self {
+        Self::LostAt(since_boot())
     }
+}
 
+impl Outage {
     pub(super) fn is_failing(&self) -> bool {
         self.fail_after.is_some() && *self.service.borrow() == Service::Failing
     }

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::core::Ask;
+use super::core::{Ask, SessionCore};
 use super::error::{ClientError, End};
 use super::members::Tasks;
 use super::state::SharedSession;
@@ -37,9 +37,9 @@ use super::state::SharedSession;
 /// [`ClientError::Ended`], [`ClientError::UnexpectedReply`] or [`ClientError::UnreadableReply`].
 #[derive(Debug)]
 pub struct Session {
-    shared: Arc<SharedSession>,
+    pub(super) shared: Arc<SharedSession>,
     /// Keeps the client's connections open.
-    tasks: Arc<Tasks>,
+    pub(super) tasks: Arc<Tasks>,
 }
 
 /// A job, as returned by a reserve or a peek.
@@ -70,10 +70,6 @@ pub struct NewJob {
 pub struct Pending(oneshot::Receiver<Result<Bytes, End>>);
 
 impl Session {
-    pub(super) fn new(shared: Arc<SharedSession>, tasks: Arc<Tasks>) -> Self {
-        Self { shared, tasks }
-    }
-
     /// Submits a parsed request, as a proxy would. Returns once the command is queued, without
     /// waiting for its reply, so that commands can be pipelined.
     ///
@@ -98,7 +94,7 @@ impl Session {
     /// A blocked `reserve` is answered with `TIMED_OUT`. So is a later one that finds no job, such
     /// as one that a proxy had received but not yet submitted.
     pub fn end_input(&self) {
-        self.shared.end_input();
+        self.shared.change(SessionCore::end_input);
     }
 
     /// Undoes [`Self::end_input`]. A member cannot forget that for one channel, so the session is resumed on another.
@@ -111,12 +107,12 @@ impl Session {
     /// Sends no put from now on, because a proxy's client has given up waiting, and may repeat it. Each is answered
     /// with `DRAINING`, unless a member has carried it out already. No other command may follow.
     pub fn withdraw_puts(&self) {
-        self.shared.withdraw_puts();
+        self.shared.change(SessionCore::withdraw_puts);
     }
 
     /// True if the oldest unanswered command is a reserve that has been sent to a member.
     pub fn waits(&self) -> bool {
-        self.shared.waits()
+        self.shared.state.lock().core.waits()
     }
 
     /// The ids of the last 1,024 jobs that the session has reserved, and has not deleted, released or buried, oldest
@@ -153,7 +149,7 @@ impl Session {
     /// `may_be_read` means that the client has half-closed its connection, and may have read the
     /// jobs without being able to finish them.
     pub fn set_unreceived(&self, jobs: Vec<u64>, may_be_read: bool) {
-        self.shared.set_unreceived(jobs, may_be_read);
+        self.shared.state.lock().core.set_unreceived(jobs, may_be_read);
     }
 
     /// Closes the session like a client that disconnects, which releases its reserved jobs. Waits
@@ -174,11 +170,9 @@ impl Session {
     async fn reply_to(&self, ask: Ask) -> Result<Reply, ClientError> {
         let payload = Pending(self.shared.ask(ask).await?).await?;
         let mut bytes = BytesMut::from(&payload[..]);
-        match ReplyDecoder::default().next_reply(&mut bytes)? {
-            Some(reply) => Ok(reply),
-            None => Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof))
-                .map_err(|error| ClientError::UnreadableReply(error.into())),
-        }
+        let reply = ReplyDecoder::default().next_reply(&mut bytes)?;
+        let cut_short = || std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
+        reply.ok_or_else(|| ClientError::UnreadableReply(cut_short().into()))
     }
 }
 

@@ -29,16 +29,8 @@ const REFUSALS_MAX: u32 = 50;
 /// last five minutes, which leaves a margin for half of the longest lease and for clock rates.
 const INQUIRY_NANOS_MAX: u64 = 3 * 60 * 1_000_000_000;
 
-/// Whether a connection carries a session from now on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AttachOutcome {
-    /// The member is asked.
-    Asked,
-    /// The connection has ended.
-    ConnectionEnded,
-    /// The session has ended, or another connection carries it.
-    NotNeeded,
-}
+/// A connection has ended, so the session needs another.
+pub(super) struct ConnectionEnded;
 
 impl SharedSession {
     /// A session that no member knows yet. The receiver gets whether it has begun.
@@ -90,11 +82,11 @@ impl SharedSession {
         Ok(replied)
     }
 
-    /// The user sends no more commands: a `reserve` that waits for a job ends.
-    pub(super) fn end_input(self: &Arc<Self>) {
+    /// Changes a session that has not ended, and sends and delivers what follows from that.
+    pub(super) fn change(self: &Arc<Self>, change: impl FnOnce(&mut SessionCore)) {
         let mut state = self.state.lock();
         if state.end.is_none() {
-            state.core.end_input();
+            change(&mut state.core);
             self.go_on(&mut state);
         }
     }
@@ -112,20 +104,6 @@ impl SharedSession {
         let mut state = self.state.lock();
         state.core.reopen_input();
         state.attachment.is_some() && self.leave(&mut state)
-    }
-
-    /// No put is sent from now on.
-    pub(super) fn withdraw_puts(self: &Arc<Self>) {
-        let mut state = self.state.lock();
-        if state.end.is_none() {
-            state.core.withdraw_puts();
-            self.go_on(&mut state);
-        }
-    }
-
-    /// Notes jobs that the user could not pass on to its worker.
-    pub(super) fn set_unreceived(&self, jobs: Vec<u64>, may_be_read: bool) {
-        self.state.lock().core.set_unreceived(jobs, may_be_read);
     }
 
     /// Closes the session at its member. The receiver completes when the member has confirmed it.
@@ -152,18 +130,18 @@ impl SharedSession {
         self.end_with(&mut self.state.lock(), end);
     }
 
-    /// Lets a connection carry the session, if none does.
-    pub(super) fn attach(self: &Arc<Self>, trunk: &Arc<Trunk>) -> AttachOutcome {
+    /// Lets a connection carry the session, unless that has ended or another one does.
+    pub(super) fn attach(self: &Arc<Self>, trunk: &Arc<Trunk>) -> Result<(), ConnectionEnded> {
         let mut state = self.state.lock();
         if state.end.is_some() || !state.core.is_detached() {
-            return AttachOutcome::NotNeeded;
+            return Ok(());
         }
-        let Some(channel) = trunk.add(self) else { return AttachOutcome::ConnectionEnded };
+        let channel = trunk.add(self).ok_or(ConnectionEnded)?;
         let epoch = trunk.offer().epoch;
         let opening =
-            epoch.and_then(|it| state.core.open_in_epoch(channel, trunk.job_size_max(), it));
+            epoch.and_then(|it| state.core.open_in_epoch(channel, trunk.job_size_max, it));
         let is_usable = opening.is_some();
-        let frame = opening.unwrap_or_else(|| state.core.attach(channel, trunk.job_size_max()));
+        let frame = opening.unwrap_or_else(|| state.core.attach(channel, trunk.job_size_max));
         if is_usable || matches!(frame, ClientFrame::Open { .. }) {
             // Half of the lease, which leaves a wide margin for clocks that run at different rates.
             let until = boot_nanos() + u64::from(state.core.lease_millis()) * 1_000_000 / 2;
@@ -185,7 +163,7 @@ impl SharedSession {
         } else {
             trunk.flush();
         }
-        AttachOutcome::Asked
+        Ok(())
     }
 
     /// Whether a session whose patience has run out still waits for a member, because the cluster may keep jobs for it.
@@ -210,11 +188,6 @@ impl SharedSession {
         self.state.lock().end.expect("only the end notifies")
     }
 
-    /// Whether the first unanswered command was sent, and waits for a job.
-    pub(super) fn waits(&self) -> bool {
-        self.state.lock().core.waits()
-    }
-
     /// Whether the session is attached, and expects no reply except to a `reserve`.
     pub(super) fn is_quiet(&self) -> bool {
         self.state.lock().core.is_quiet()
@@ -223,32 +196,19 @@ impl SharedSession {
     /// Detaches the session from a connection that has ended. Returns whether it needs another.
     pub(super) fn lose(&self, trunk: &Arc<Trunk>) -> bool {
         let mut state = self.state.lock();
-        if !state
-            .attachment
-            .as_ref()
-            .is_some_and(|attachment| Arc::ptr_eq(&attachment.trunk, trunk))
-        {
-            return false;
-        }
-        self.leave(&mut state)
+        state.channel_on(trunk).is_some() && self.leave(&mut state)
     }
 
     /// Detaches the session from its connection, if it does nothing but wait for jobs. Returns whether it did.
     pub(super) fn move_from(&self, trunk: &Arc<Trunk>) -> bool {
         let mut state = self.state.lock();
-        let is_there = state
-            .attachment
-            .as_ref()
-            .is_some_and(|attachment| Arc::ptr_eq(&attachment.trunk, trunk));
-        is_there && state.core.is_quiet() && self.leave(&mut state)
+        state.channel_on(trunk).is_some() && state.core.is_quiet() && self.leave(&mut state)
     }
 
     /// Sends what had to wait for room in the connection's output.
     pub(super) fn send_more(self: &Arc<Self>, trunk: &Trunk) {
         let mut state = self.state.lock();
-        let is_there =
-            state.attachment.as_ref().is_some_and(|it| std::ptr::eq(&raw const *it.trunk, trunk));
-        if is_there {
+        if state.channel_on(trunk).is_some() {
             state.awaits_room = false;
             self.send(&mut state);
         }
@@ -263,10 +223,7 @@ impl SharedSession {
         frame: MemberFrame,
     ) {
         let mut state = self.state.lock();
-        let is_here = |attachment: &Attachment| {
-            attachment.channel == channel && Arc::ptr_eq(&attachment.trunk, trunk)
-        };
-        if !state.attachment.as_ref().is_some_and(is_here) {
+        if state.channel_on(trunk) != Some(channel) {
             return;
         }
         if matches!(frame, MemberFrame::Lapsed { .. }) && state.survive_lapse(trunk) {
@@ -304,19 +261,15 @@ impl SharedSession {
                 self.find_another(&mut state, members);
             }
             Ok(Event::Moved) => self.find_another(&mut state, members),
-            Ok(Event::Lapsed) => {
-                self.end_with(&mut state, End::Lapsed);
+            Ok(event @ (Event::Lapsed | Event::Closed)) => {
+                let end = if event == Event::Lapsed { End::Lapsed } else { End::Closed };
+                self.end_with(&mut state, end);
                 drop(state);
                 members.settle();
             }
             Ok(Event::TubesLost) => {
                 trunk.push(&ClientFrame::Close { channel });
                 self.end_with(&mut state, End::Lapsed);
-            }
-            Ok(Event::Closed) => {
-                self.end_with(&mut state, End::Closed);
-                drop(state);
-                members.settle();
             }
             Err(breach) => {
                 trunk.push(&ClientFrame::Close { channel });
@@ -333,10 +286,7 @@ impl SharedSession {
     ) {
         sleep(pause).await;
         let mut state = self.state.lock();
-        let is_there = |attachment: &Attachment| {
-            attachment.channel == channel && Arc::ptr_eq(&attachment.trunk, &trunk)
-        };
-        if state.attachment.as_ref().is_some_and(is_there) {
+        if state.channel_on(&trunk) == Some(channel) {
             state.core.resend();
             self.go_on(&mut state);
         }
@@ -396,12 +346,9 @@ impl SharedSession {
 
     /// Detaches the session. Returns whether it needs another connection.
     fn leave(&self, state: &mut SessionState) -> bool {
-        state.stop_asking();
+        state.drop_attachment();
         state.awaits_room = false;
         state.proxy.iter_mut().for_each(|proxy| proxy.reservation = None);
-        if let Some(attachment) = state.attachment.take() {
-            attachment.trunk.remove(attachment.channel);
-        }
         state.core.detach();
         if state.core.is_over() && state.end.is_none() {
             self.end_with(state, End::Closed);
@@ -414,10 +361,7 @@ impl SharedSession {
             return;
         }
         state.end = Some(end);
-        state.stop_asking();
-        if let Some(attachment) = state.attachment.take() {
-            attachment.trunk.remove(attachment.channel);
-        }
+        state.drop_attachment();
         // Sending fails if the receiver was dropped.
         for asked in std::mem::take(&mut state.asked) {
             let _gone = asked.reply.send(Err(end));
@@ -432,6 +376,12 @@ impl SharedSession {
 }
 
 impl SessionState {
+    /// The session's channel, if `trunk` carries it.
+    fn channel_on(&self, trunk: &Trunk) -> Option<ChannelNumber> {
+        let attachment = self.attachment.as_ref()?;
+        std::ptr::eq(&raw const *attachment.trunk, trunk).then_some(attachment.channel)
+    }
+
     /// Prepares to open the session again, or a new one in its place, if its user cannot notice that.
     fn survive_lapse(&mut self, trunk: &Trunk) -> bool {
         // A recovered cluster has the jobs of its predecessor, but none of its sessions.
@@ -460,6 +410,13 @@ impl SessionState {
             let _gone = asked.reply.send(Ok(reply));
         }
         self.asked.len() < before
+    }
+
+    fn drop_attachment(&mut self) {
+        self.stop_asking();
+        if let Some(attachment) = self.attachment.take() {
+            attachment.trunk.remove(attachment.channel);
+        }
     }
 
     fn stop_asking(&mut self) {

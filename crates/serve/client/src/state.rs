@@ -25,7 +25,7 @@ use super::security::Security;
 use crate::Stream;
 
 /// The members of a cluster, as a client sees them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Members {
     /// By place. A place whose member has left is empty, and is used again.
     pub(super) addresses: watch::Sender<Vec<String>>,
@@ -55,7 +55,7 @@ pub(super) struct Members {
 }
 
 /// Whether a client is served, and when its proxy gives up waiting.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Outage {
     pub(super) fail_after: Option<Duration>,
     /// See [`Client::share`](crate::Client::share).

@@ -91,10 +91,6 @@ impl Trunk {
         (trunk, rest)
     }
 
-    pub(super) fn member(&self) -> usize {
-        self.member
-    }
-
     pub(super) fn offer(&self) -> Arc<Offer> {
         self.offer.lock().clone()
     }
@@ -106,14 +102,6 @@ impl Trunk {
 
     pub(super) fn refuses_puts(&self) -> bool {
         self.offer.lock().refuses_puts
-    }
-
-    pub(super) fn crowd(&self) -> u32 {
-        self.crowd.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn job_size_max(&self) -> u32 {
-        self.job_size_max
     }
 
     pub(super) fn sessions(&self) -> usize {

@@ -43,7 +43,7 @@ impl Members {
 
     /// The most trunks that a connected member has; `None` if there is no connection.
     fn crowd(&self) -> Option<u32> {
-        self.roster.lock().trunks.iter().map(|trunk| trunk.crowd()).max()
+        self.roster.lock().trunks.iter().map(|trunk| trunk.crowd.load(Ordering::Relaxed)).max()
     }
 
     pub(super) fn fleet_size(&self) -> u32 {

@@ -39,7 +39,7 @@ enum Kind {
 /// A command whose reply was not taken.
 #[derive(Debug)]
 pub(super) struct Entry {
-    ask: Ask,
+    pub(super) ask: Ask,
     pub(super) progress: Progress,
     /// Where it came among all that was sent, the last time that it was. Numbers do not tell: the body of
     /// a job is asked for under the number of its reserve, which may be below one that was sent before.
@@ -87,9 +87,7 @@ impl Ask {
     pub(crate) fn of(request: Request) -> Option<Self> {
         let command = match request {
             Request::Command(command) => command,
-            Request::Refused(refusal) => {
-                return Some(Self::known(&refusal.reply()));
-            }
+            Request::Refused(refusal) => return Some(Self::known(&refusal.reply())),
         };
         let kind = match &command {
             Command::Quit => return None,
@@ -256,10 +254,6 @@ impl Entry {
     /// Whether it is to be sent, and has had no effect so far.
     pub(super) fn is_unapplied(&self) -> bool {
         matches!(self.progress, Progress::Unsent(_)) && self.fetch.is_none()
-    }
-
-    pub(super) fn ask(&self) -> &Ask {
-        &self.ask
     }
 
     /// Whether it is a successful `use`, `watch` or `ignore`.

@@ -25,8 +25,7 @@ impl SessionCore {
         if next.is_put() {
             let is_refused = next.is_unapplied() || planted::is(Bug::SentPutRefused);
             next.answer_with(if is_refused { &Reply::Draining } else { &Reply::InternalError });
-        } else if let Some(reply) = self.tubes.as_mut().and_then(|it| it.assume(&next.ask().topic))
-        {
+        } else if let Some(reply) = self.tubes.as_mut().and_then(|it| it.assume(&next.ask.topic)) {
             *next = Entry::local(reply);
         }
     }
@@ -63,7 +62,7 @@ impl SessionCore {
         for entry in entries.iter_mut().filter(|it| !matches!(it.progress, Progress::Answered(_))) {
             match entry.is_in_doubt() {
                 true => entry.answer_with(&Reply::InternalError),
-                false => *entry = Entry::new(entry.ask().clone()),
+                false => *entry = Entry::new(entry.ask.clone()),
             }
         }
         *self = Self {

@@ -14,7 +14,7 @@ use super::entry::{Ask, Entry};
 pub(super) struct Journal {
     changes: VecDeque<(u64, Ask)>,
     /// The opening of the session is known to be committed.
-    is_open_committed: bool,
+    pub(super) is_open_committed: bool,
 }
 
 impl Journal {
@@ -25,20 +25,11 @@ impl Journal {
                 self.changes.pop_front();
                 self.is_open_committed = true;
             }
-            self.changes.push_back((number, entry.ask().clone()));
+            self.changes.push_back((number, entry.ask.clone()));
         } else if entry.has_changed_jobs() {
             // That reply follows a commit, which includes all earlier commands.
             *self = Self { changes: VecDeque::new(), is_open_committed: true };
         }
-    }
-
-    /// Records that a member has found the session in the log.
-    pub(super) fn confirm_open(&mut self) {
-        self.is_open_committed = true;
-    }
-
-    pub(super) fn is_open_committed(&self) -> bool {
-        self.is_open_committed
     }
 
     /// Empties the journal. Returns the changes after command `last`, newest first.

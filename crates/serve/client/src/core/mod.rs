@@ -385,7 +385,7 @@ impl SessionCore {
         let Progress::Answered(reply) = &self.entries[first].progress else { return None };
         let mut reply = reply.clone();
         let entry = self.entries.remove(first)?;
-        self.tubes.take_if(|tubes| !tubes.observe(&entry.ask().topic, &mut reply));
+        self.tubes.take_if(|tubes| !tubes.observe(&entry.ask.topic, &mut reply));
         if let Some(tube) = entry.used_tube() {
             self.used = Some(tube.clone());
         }
@@ -447,7 +447,10 @@ impl SessionCore {
     }
 
     fn next_command(&mut self, channel: ChannelNumber) -> Option<ClientFrame> {
-        self.refuse_too_big();
+        // A member closes a connection that brings it more than it takes.
+        for entry in self.entries.iter_mut().take(UNDER_WAY_MAX) {
+            entry.refuse_above(self.job_size_max);
+        }
         if self.has_withdrawn_puts {
             self.refuse_unsent_puts();
         }
@@ -489,14 +492,6 @@ impl SessionCore {
         None
     }
 
-    /// A member closes a connection that brings it more than it takes.
-    fn refuse_too_big(&mut self) {
-        let size_max = self.job_size_max;
-        for entry in self.entries.iter_mut().take(UNDER_WAY_MAX) {
-            entry.refuse_above(size_max);
-        }
-    }
-
     fn next_stop(&mut self, channel: ChannelNumber) -> Option<ClientFrame> {
         // Commands may be left that cannot be sent before one is answered that waits, and it would wait
         // for ever.
@@ -507,18 +502,14 @@ impl SessionCore {
     }
 
     fn reply(&mut self, number: u64, payload: Bytes) -> Result<Event, Breach> {
-        let mut under_way = self.entries.iter_mut().take(UNDER_WAY_MAX);
-        let entry = under_way.find(|entry| entry.is_sent_as(number));
-        let entry = entry.ok_or(Breach::UnknownNumber { number })?;
+        let entry = sent_as(&mut self.entries, number)?;
         entry.answer(payload);
         self.journal.record(number, entry);
         Ok(self.finish_replays().unwrap_or(Event::None))
     }
 
     fn put_off(&mut self, number: u64, millis: u32) -> Result<Event, Breach> {
-        let mut under_way = self.entries.iter_mut().take(UNDER_WAY_MAX);
-        let entry = under_way.find(|entry| entry.is_sent_as(number));
-        let entry = entry.ok_or(Breach::UnknownNumber { number })?;
+        let entry = sent_as(&mut self.entries, number)?;
         entry.unbind();
         let place = entry.place;
         for entry in self.entries.iter_mut().take(UNDER_WAY_MAX) {
@@ -530,4 +521,10 @@ impl SessionCore {
         }
         Ok(Event::PutOff { millis })
     }
+}
+
+/// The command that is under way with this number.
+fn sent_as(entries: &mut VecDeque<Entry>, number: u64) -> Result<&mut Entry, Breach> {
+    let mut under_way = entries.iter_mut().take(UNDER_WAY_MAX);
+    under_way.find(|entry| entry.is_sent_as(number)).ok_or(Breach::UnknownNumber { number })
 }

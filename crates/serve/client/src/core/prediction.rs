@@ -109,7 +109,7 @@ impl SessionCore {
                 self.used = Some(tube.clone());
             }
             match &mut self.tubes {
-                Some(tubes) => tubes.observe_repeated(&entry.ask().topic, reply, has_succeeded),
+                Some(tubes) => tubes.observe_repeated(&entry.ask.topic, reply, has_succeeded),
                 None if has_succeeded => {}
                 None => {
                     self.stage = Stage::Over;
@@ -131,14 +131,13 @@ impl SessionCore {
         let (Some(tubes), Some(first)) = (&mut self.tubes, self.entries.front_mut()) else {
             return;
         };
-        let Some(refusal) = tubes.refusal(&first.ask().topic).filter(|_| first.is_unapplied())
-        else {
+        let Some(refusal) = tubes.refusal(&first.ask.topic).filter(|_| first.is_unapplied()) else {
             return;
         };
         if std::mem::replace(&mut first.has_tried_repair, true) {
             return first.answer(refusal.clone());
         }
-        let changes = tubes.repair(&first.ask().topic);
+        let changes = tubes.repair(&first.ask.topic);
         // The changes get new numbers, and those of postponed commands must not be lower.
         self.entries.iter_mut().filter(|it| it.is_unapplied()).for_each(Entry::ask_anew);
         let asks = changes.into_iter().rev().filter_map(|it| Ask::of(Request::Command(it)));

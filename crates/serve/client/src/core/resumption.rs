@@ -18,7 +18,7 @@ impl SessionCore {
     ) -> Result<Event, Breach> {
         self.settle(last, waiting, kept)?;
         self.is_inquiring = false;
-        self.journal.confirm_open();
+        self.journal.is_open_committed = true;
         self.replay_after(last);
         self.stage = Stage::Attached(channel);
         Ok(self.finish_replays().unwrap_or(Event::Attached))
@@ -80,8 +80,7 @@ impl SessionCore {
     pub(crate) fn reopen(&mut self, is_recent: bool) -> bool {
         let is_resuming = self.is_begun && matches!(self.stage, Stage::Asking(_));
         let is_safe = is_recent || !self.has_command_in_doubt();
-        if !is_resuming || self.is_closing || self.journal.is_open_committed() || self.is_inquiring
-        {
+        if !is_resuming || self.is_closing || self.journal.is_open_committed || self.is_inquiring {
             return false;
         }
         if !is_safe {

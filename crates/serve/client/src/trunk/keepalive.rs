@@ -55,7 +55,7 @@ struct Pings {
 impl Trunk {
     /// Pings the member until it does not answer.
     pub(super) async fn until_silent(&self, members: &Members) {
-        let limit = members.options().ping_limit;
+        let limit = members.options.ping_limit;
         let rounds = limit.as_secs().div_ceil(PING_INTERVAL_MAX.as_secs());
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX).max(ROUNDS_PER_LIMIT);
         let round = (limit / rounds).max(Duration::from_millis(1));
@@ -145,7 +145,7 @@ impl Trunk {
     /// during a failover. If a large fleet always hurried, its pings would bury a member that returns from a stall.
     fn must_repeat(&self, members: &Members, pinged_at: Duration, silence: Duration) -> bool {
         since_boot() >= pinged_at + fleet_interval(members) / 2
-            || silence / LIMITS_OF_A_FAILOVER < members.options().ping_limit
+            || silence / LIMITS_OF_A_FAILOVER < members.options.ping_limit
                 && (self.sessions() > 0 || members.awaits_reply())
     }
 
@@ -167,9 +167,7 @@ impl Trunk {
         };
         let is_depended_on = self.sessions() > 0 || must_show_outages();
         let wanted = match is_depended_on {
-            true => {
-                fleet_interval(members).max(members.options().ping_limit / IDLE_PINGS_PER_LIMIT)
-            }
+            true => fleet_interval(members).max(members.options.ping_limit / IDLE_PINGS_PER_LIMIT),
             false => PING_INTERVAL_MAX,
         };
         wanted.min(interval_max(members))
@@ -211,7 +209,7 @@ impl Members {
 
 /// A failed member must be noticed well within the lease.
 fn interval_max(members: &Members) -> Duration {
-    PING_INTERVAL_MAX.min(members.options().lease / 4)
+    PING_INTERVAL_MAX.min(members.options.lease / 4)
 }
 
 /// The time between two pings that a member can bear from each client of the fleet. The size of the fleet outlasts an
