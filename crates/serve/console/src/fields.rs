@@ -80,13 +80,8 @@ impl Fields {
     /// A number, if there is one.
     pub(super) fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, BadField> {
         let Some(text) = self.filled(name) else { return Ok(None) };
-        let number = text.parse().map_err(|_| {
-            BadField::new(
-                name,
-                format!("Invalid {name} `{text}`: expected a whole number in range."),
-            )
-        });
-        number.map(Some)
+        let why = || format!("Invalid {name} `{text}`: expected a whole number in range.");
+        text.parse().map(Some).map_err(|_| BadField::new(name, why()))
     }
 
     /// A duration in seconds, if there is one. `label` is the field's name on the page.
@@ -140,10 +135,8 @@ impl Fields {
             choices.iter().find(|(word, _)| text.is_empty() || word.eq_ignore_ascii_case(text));
         chosen.map(|(_, value)| *value).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-            BadField::new(
-                name,
-                format!("Invalid {name} `{text}`: expected one of {}.", words.join(", ")),
-            )
+            let words = words.join(", ");
+            BadField::new(name, format!("Invalid {name} `{text}`: expected one of {words}."))
         })
     }
 }

@@ -7,7 +7,7 @@
 //! Members keep those of the overview.
 //!
 //! `beanpole console` serves the same pages on an operator's machine. There `cluster` sends the requests to a remote
-//! member, and `source` has that member's metrics.
+//! member, and keeps that member's metrics.
 //!
 //! Names and bodies are from strangers. Only templates write HTML, and they escape all that is put into them.
 
@@ -27,7 +27,6 @@ mod plot;
 mod reply;
 mod sessions;
 mod site;
-mod source;
 mod state;
 mod submissions;
 mod trash;

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use beanpole_admin::{Refused, RequestError, Transport, is_uncertain};
+use beanpole_metrics::{Board, Health};
 use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, Reply, Request};
 
 /// How long a page waits for an answer.
@@ -53,10 +54,47 @@ impl From<Refused> for Trouble {
     }
 }
 
-/// Who answers the console's requests.
+/// Who answers the console's requests, and reports its health and its metrics.
 pub(super) enum Member {
     Local(InProcess),
-    Remote(Arc<Cluster>),
+    Remote(Cluster),
+}
+
+impl Member {
+    pub(super) fn health(&self) -> Health {
+        match self {
+            Self::Local(server) => server.board.health(),
+            Self::Remote(cluster) => {
+                let summary = cluster.summary();
+                Health { is_ready: summary.is_ready, text: summary.health.clone() }
+            }
+        }
+    }
+
+    /// As [`Board::number`].
+    pub(super) fn number(&self, name: &str, label: &str) -> Option<u64> {
+        match self {
+            Self::Local(server) => server.board.number(name, label),
+            Self::Remote(cluster) => cluster.summary().numbers.get(name)?.get(label).copied(),
+        }
+    }
+
+    /// As [`Board::sum`].
+    pub(super) fn sum(&self, name: &str) -> u64 {
+        match self {
+            Self::Local(server) => server.board.sum(name),
+            Self::Remote(cluster) => {
+                cluster.summary().numbers.get(name).map_or(0, |values| values.values().sum())
+            }
+        }
+    }
+
+    /// Brings the numbers up to date. If no member answers, the health says so.
+    pub(super) async fn refresh(&self) {
+        if let Self::Remote(cluster) = self {
+            drop(cluster.look().await);
+        }
+    }
 }
 
 impl Transport for Member {
@@ -80,14 +118,16 @@ impl Transport for Member {
 
 /// The server of this process.
 pub(super) struct InProcess {
+    board: Arc<Board>,
     administrator: Mutex<Option<(Handle, Arc<dyn Administrator>)>>,
     /// A request has its place until it has ended there, not until nobody waits for it.
     places: Arc<Semaphore>,
 }
 
 impl InProcess {
-    pub(super) fn new() -> Self {
-        Self { administrator: Mutex::new(None), places: Arc::new(Semaphore::new(REQUESTS_MAX)) }
+    pub(super) fn new(board: Arc<Board>) -> Self {
+        let places = Arc::new(Semaphore::new(REQUESTS_MAX));
+        Self { board, administrator: Mutex::new(None), places }
     }
 
     /// Sets who answers, in this runtime.

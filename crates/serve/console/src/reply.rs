@@ -40,6 +40,11 @@ pub(super) fn page(status: StatusCode, template: &impl Template) -> Answer {
     answer(status, "text/html; charset=utf-8", text)
 }
 
+/// A page that is what was asked for.
+pub(super) fn ok(template: &impl Template) -> Answer {
+    page(StatusCode::OK, template)
+}
+
 /// A line for those who are not let in.
 pub(super) fn refusal(line: &str) -> Answer {
     answer(StatusCode::FORBIDDEN, "text/plain; charset=utf-8", format!("{line}\n"))

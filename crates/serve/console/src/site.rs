@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::cookies::Cookies;
 use super::fields::Fields;
 use super::guard::{Peer, Source, form_source};
-use super::member::Trouble;
+use super::member::{Member, Trouble};
 use super::pages::failure::{Failure, Objection};
 use super::pages::{
     act, cluster, failed, files, finished, job, log, login, operation, overview, pause, put, rules,
@@ -23,7 +23,6 @@ use super::pages::{
 };
 use super::reply::{Answer, refusal, see_other};
 use super::sessions::{SESSION_LIMIT, Session};
-use super::source;
 use super::state::{Console, Visit};
 use super::words;
 
@@ -135,12 +134,8 @@ async fn take_form(
         return refusal(CROSS_ORIGIN);
     }
     let has_body = path == "/put";
-    let _room = match has_body {
-        true => match console.large_forms.try_acquire() {
-            Ok(room) => Some(room),
-            Err(_) => return refusal("too many concurrent uploads: submit the form again"),
-        },
-        false => None,
+    let Ok(_room) = has_body.then(|| console.large_forms.try_acquire()).transpose() else {
+        return refusal("too many concurrent uploads: submit the form again");
     };
     let length_max = if has_body { BODY_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
     let Some(fields) = read(body, length_max).await else {
@@ -245,11 +240,11 @@ async fn again(visit: &Visit, failure: Failure) -> Answer {
 }
 
 fn read_only(visit: &Visit) -> Failure {
-    Failure::Forbidden(match &visit.console.board {
-        source::Source::Remote(_) => {
+    Failure::Forbidden(match visit.console.source() {
+        Member::Remote(_) => {
             format!("The operator {} is read-only, and cannot make changes.", visit.session.name)
         }
-        source::Source::Local(_) => {
+        Member::Local(_) => {
             "Without a password (--console-password) the console is read-only.".to_owned()
         }
     })

@@ -18,7 +18,6 @@ use super::link::Link;
 use super::member::{InProcess, Member};
 use super::password::Password;
 use super::sessions::{Session, Sessions};
-use super::source::Source;
 use super::submissions::Submissions;
 use super::tube_histories::TubeHistories;
 use beanpole_admin::{Client, Remote, RequestError};
@@ -45,7 +44,6 @@ const LOCAL_NAME: &str = "local user";
 
 /// The console of a server, or of an operator.
 pub struct Console {
-    pub(super) board: Source,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) member: Client<Member>,
     pub(super) sessions: Sessions,
@@ -76,11 +74,8 @@ impl Console {
     /// The console of a server that is not there yet. Without a password it is read-only, and only a link from
     /// [`Self::login_path`] logs in.
     pub fn new(board: Arc<Board>, clock: Arc<dyn Clock>, password: Option<Password>) -> Self {
-        Self {
-            link: password.is_none().then(|| Link::new(LOCAL_NAME)),
-            sessions: Sessions::new(password),
-            ..Self::of(Source::Local(board), Member::Local(InProcess::new()), clock)
-        }
+        let link = password.is_none().then(|| Link::new(LOCAL_NAME));
+        Self::of(Member::Local(InProcess::new(board)), clock, link, password)
     }
 
     /// The console of the operator with this token name, for the members that `members` has at any time. Only a link
@@ -94,22 +89,23 @@ impl Console {
         members: watch::Receiver<Arc<Remote>>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, RequestError> {
-        let cluster = Arc::new(Cluster::new(members));
+        let cluster = Cluster::new(members);
         cluster.look().await?;
-        Ok(Self {
-            link: Some(Link::new(name)),
-            ..Self::of(Source::Remote(Arc::clone(&cluster)), Member::Remote(cluster), clock)
-        })
+        Ok(Self::of(Member::Remote(cluster), clock, Some(Link::new(name)), None))
     }
 
-    fn of(board: Source, member: Member, clock: Arc<dyn Clock>) -> Self {
+    fn of(
+        member: Member,
+        clock: Arc<dyn Clock>,
+        link: Option<Link>,
+        password: Option<Password>,
+    ) -> Self {
         Self {
-            board,
             journal: Journal::new(clock.as_ref()),
             clock,
             member: Client(member),
-            sessions: Sessions::new(None),
-            link: None,
+            sessions: Sessions::new(password),
+            link,
             submissions: Submissions::new(),
             series: Mutex::default(),
             tube_histories: Mutex::default(),
@@ -181,7 +177,7 @@ impl Console {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             looks.tick().await;
-            self.board.refresh().await;
+            self.source().refresh().await;
         }
     }
 
@@ -194,6 +190,11 @@ impl Console {
             Err(_) => known.now_ms = self.clock.wall_nanos() / 1_000_000,
         }
         known.clone()
+    }
+
+    /// The member as the source of health and metrics, which need no request.
+    pub(super) fn source(&self) -> &Member {
+        &self.member.0
     }
 
     /// Time since the boot of the machine.
@@ -224,9 +225,9 @@ impl Visit {
 
     /// Whether the visitor may change something. For an operator, the member checks each change too.
     pub(super) fn may_act(&self) -> bool {
-        match &self.console.board {
-            Source::Local(_) => !self.console.has_link(),
-            Source::Remote(cluster) => !cluster.summary().is_read_only,
+        match self.console.source() {
+            Member::Local(_) => !self.console.has_link(),
+            Member::Remote(cluster) => !cluster.summary().is_read_only,
         }
     }
 

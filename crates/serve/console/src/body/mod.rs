@@ -16,8 +16,9 @@ pub(super) enum View {
     Hex,
 }
 
-/// In the order in which they are offered.
-pub(super) const VIEWS: [View; 4] = [View::Text, View::Json, View::Php, View::Hex];
+/// With their names in addresses, in the order in which they are offered.
+pub(super) const VIEWS: [(&str, View); 4] =
+    [("text", View::Text), ("json", View::Json), ("php", View::Php), ("hex", View::Hex)];
 
 /// How much of a body is shown as hexadecimal digits, bytes.
 const HEX_BYTES_MAX: usize = 64 << 10;
@@ -26,16 +27,6 @@ const HEX_BYTES_MAX: usize = 64 << 10;
 const MATCH_CONTEXT_BYTES: usize = 32;
 
 impl View {
-    /// Its name, which is also that in addresses.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Json => "json",
-            Self::Php => "php",
-            Self::Hex => "hex",
-        }
-    }
-
     /// What people call it.
     pub(super) fn label(self) -> &'static str {
         match self {
@@ -58,12 +49,9 @@ impl View {
 
     /// The view that tells most about a body, with the body in it.
     pub(super) fn best(body: &[u8]) -> (Self, String) {
-        let structured = [Self::Json, Self::Php].into_iter();
-        let mut structured = structured.filter_map(|view| Some((view, view.of(body)?)));
-        structured.next().unwrap_or_else(|| match is_text(body) {
-            true => (Self::Text, visible(&String::from_utf8_lossy(body))),
-            false => (Self::Hex, hex(body)),
-        })
+        let plain = if is_text(body) { Self::Text } else { Self::Hex };
+        let mut views = [Self::Json, Self::Php, plain].into_iter();
+        views.find_map(|view| Some((view, view.of(body)?))).expect("a plain view shows any body")
     }
 }
 

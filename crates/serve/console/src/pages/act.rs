@@ -77,21 +77,12 @@ enum Scope {
 }
 
 impl Question {
-    fn title(&self) -> String {
-        words::capital(&self.what)
-    }
-
     /// The question for the same jobs without the trash.
     fn purge(&self) -> String {
         let jobs = self.fields.iter().filter(|(name, _)| *name != "do");
         let count = if self.as_of.is_empty() { String::new() } else { self.count.to_string() };
         let same = [("do", "purge"), ("as_of", &*self.as_of), ("count", &*count)];
         words::link("/act", jobs.map(|(name, value)| (*name, &**value)).chain(same))
-    }
-
-    /// What is on the button.
-    fn answer(&self) -> String {
-        words::capital(self.verb)
     }
 }
 

@@ -1,12 +1,11 @@
 //! Workers with what they hold, the clients, and the members of the cluster.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::member::Trouble;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::words;
 use beanpole_admin::clients::{caveats, certificate_end, last_contact};
@@ -45,7 +44,7 @@ impl Members {
 pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
     let found = visit.console.member.workers().await?;
     let frame = Frame::new(visit, "Workers", "/workers").live();
-    Ok(page(StatusCode::OK, &Workers { frame, found }))
+    Ok(ok(&Workers { frame, found }))
 }
 
 pub(crate) async fn clients(visit: &Visit) -> Result<Answer, Failure> {
@@ -56,16 +55,13 @@ pub(crate) async fn clients(visit: &Visit) -> Result<Answer, Failure> {
         ));
     }
     let found = visit.console.member.clients().await?;
-    Ok(page(
-        StatusCode::OK,
-        &Clients { frame: Frame::new(visit, "Clients", "/clients").live(), found },
-    ))
+    Ok(ok(&Clients { frame: Frame::new(visit, "Clients", "/clients").live(), found }))
 }
 
 pub(crate) async fn members(visit: &Visit) -> Result<Answer, Failure> {
     let (status, usage) = tokio::join!(visit.console.member.status(), visit.console.member.usage());
     let frame = Frame::new(visit, "Members", "/members").live();
-    Ok(page(StatusCode::OK, &Members { frame, status, usage: usage.unwrap_or_default() }))
+    Ok(ok(&Members { frame, status, usage: usage.unwrap_or_default() }))
 }
 
 fn role(role: Role) -> &'static str {

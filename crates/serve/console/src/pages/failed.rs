@@ -1,7 +1,6 @@
 //! Failed jobs by tube and reason, and their retry.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::act::nothing_selected;
 use super::failed_filter::Filter;
@@ -11,7 +10,7 @@ use super::operation;
 use crate::body;
 use crate::journal::Action;
 use crate::member::Trouble;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok, page};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{
@@ -91,10 +90,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     // A request scans for a limited time, and a small group may be far back in its tube.
     let scans_on = next.clone().filter(|_| found.jobs.is_empty());
     let frame = Frame::new(visit, "Failed jobs", "/failed").followed_by(scans_on, 0);
-    Ok(page(
-        StatusCode::OK,
-        &Page { frame, summary, filter, is_sorted, jobs: found.jobs, first, next },
-    ))
+    Ok(ok(&Page { frame, summary, filter, is_sorted, jobs: found.jobs, first, next }))
 }
 
 /// Starts again in queue order if the member cannot sort the jobs in time.

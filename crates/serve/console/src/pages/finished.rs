@@ -7,7 +7,7 @@ use super::failure::Failure;
 use super::frame::Frame;
 use super::tubes::searched_tubes;
 use crate::fields::Fields;
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, ok, page, see_other};
 use crate::state::Visit;
 use crate::words;
 use beanpole_admin::finished::{class, coverage, deleter, fate};
@@ -61,10 +61,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         .map(|name| (name, fields.text(name)));
     let link = |after: &str| words::link("/finished", kept.into_iter().chain([("after", after)]));
     let (first, next) = (fields.filled("after").map(|_| link("")), found.next.as_deref().map(link));
-    Ok(page(
-        StatusCode::OK,
-        &List { frame: Frame::new(visit, "Finished", "/finished"), fields, found, first, next },
-    ))
+    Ok(ok(&List { frame: Frame::new(visit, "Finished", "/finished"), fields, found, first, next }))
 }
 
 /// The page of a job that is not in the queue. It has the status of a refusal.

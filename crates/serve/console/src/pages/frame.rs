@@ -25,9 +25,10 @@ pub(super) struct Frame {
     pub(super) tab: &'static str,
     /// Who is logged in.
     pub(super) name: String,
-    may_act: bool,
+    /// The visitor may change something.
+    pub(super) may_act: bool,
     /// Unix time, seconds.
-    now: u64,
+    pub(super) now: u64,
     /// Is in each form that changes something.
     pub(super) token: String,
     /// So is this, which lets it act only once.
@@ -44,7 +45,7 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) fn new(visit: &Visit, title: impl Into<String>, tab: &'static str) -> Self {
-        let health = visit.console.board.health();
+        let health = visit.console.source().health();
         Self {
             title: title.into(),
             tab,
@@ -82,10 +83,5 @@ impl Frame {
     /// The phase of the server in a word.
     pub(super) fn word(&self) -> &str {
         self.phase.split(':').next().unwrap_or_default()
-    }
-
-    /// Whether the visitor may change something.
-    pub(super) fn may_act(&self) -> bool {
-        self.may_act
     }
 }

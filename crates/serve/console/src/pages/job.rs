@@ -1,13 +1,12 @@
 //! One job, with its body.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::body::{VIEWS, View};
 use crate::member::Trouble;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
@@ -45,14 +44,14 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (view, text) = match visit.fields.filled("view") {
         None => View::best(body),
         Some(_) => {
-            let view = visit.fields.choice("view", &VIEWS.map(|view| (view.name(), view)))?;
+            let view = visit.fields.choice("view", &VIEWS)?;
             let text = view.of(body);
             (view, text.unwrap_or_else(|| format!("The body is not valid {}.", view.label())))
         }
     };
-    let possible = VIEWS.into_iter().filter(|own| *own == view || own.of(body).is_some());
-    let views = possible.map(|own| {
-        let link = words::link("/job", [("id", &*id.to_string()), ("view", own.name())]);
+    let possible = VIEWS.into_iter().filter(|(_, own)| *own == view || own.of(body).is_some());
+    let views = possible.map(|(name, own)| {
+        let link = words::link("/job", [("id", &*id.to_string()), ("view", name)]);
         (own.label(), link, own == view)
     });
     let shown = Page {
@@ -64,7 +63,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         details,
         how_trashed,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }
 
 impl Page {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::cookies::Cookies;
 use crate::fields::Fields;
-use crate::reply::{Answer, page, refusal, see_other};
+use crate::reply::{Answer, ok, page, refusal, see_other};
 use crate::sessions::{Denied, SESSION_LIMIT, Sessions, random_text};
 use crate::state::Console;
 
@@ -50,7 +50,7 @@ pub(crate) fn ask(to: &str, cookies: &Cookies<'_>) -> Answer {
     // An existing token is kept, so that login pages in other tabs stay valid.
     let token = cookies.login.value.map_or_else(random_text, str::to_owned);
     let shown = Page { name: String::new(), to: own_page(to).to_owned(), token, error: None };
-    cookies.login.set(page(StatusCode::OK, &shown), &shown.token, SESSION_LIMIT)
+    cookies.login.set(ok(&shown), &shown.token, SESSION_LIMIT)
 }
 
 /// Begins a session. `proxy_origin` is an origin that differs from `Host`: the form's token must then prove

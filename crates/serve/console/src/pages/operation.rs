@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use hyper::StatusCode;
 use tokio::time::timeout;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::change::carry_out;
 use crate::journal::{Action, Progress};
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, ok, see_other};
 use crate::state::Visit;
 use crate::undo::Moves;
 use crate::words;
@@ -78,7 +77,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer, Failure> {
     let action = action(visit, "id")?;
     let next = (action.progress == Progress::Running).then(|| visit.address.clone());
     let frame = Frame::new(visit, "Operation", "/log").followed_by(next, 1);
-    Ok(page(StatusCode::OK, &Page { frame, action }))
+    Ok(ok(&Page { frame, action }))
 }
 
 pub(crate) fn stop(visit: &Visit) -> Result<Answer, Failure> {

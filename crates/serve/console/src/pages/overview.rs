@@ -1,14 +1,13 @@
 //! Troubles first, and then how much there is to do.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use super::tube::STATES;
 use crate::member::Trouble;
 use crate::plot::Graphs;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
@@ -74,8 +73,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let trash = trash.unwrap_or_default().tubes;
     let trashed = |states: &[JobState]| trash.iter().map(|tube| tube.jobs(states)).sum::<u64>();
     let jobs = |state| {
-        let all = console.board.number("jobs", words::state(state));
-        let dead = console.board.number("jobs_dead_lettered", words::state(state)).unwrap_or(0);
+        let all = console.source().number("jobs", words::state(state));
+        let dead = console.source().number("jobs_dead_lettered", words::state(state)).unwrap_or(0);
         words::known(all.map(|all| all.saturating_sub(trashed(&[state]) + dead)))
     };
     let (puts, recent) = causes.unwrap_or_default();
@@ -83,7 +82,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         .iter()
         .map(|it| format!("the {} is full: {} in {} s", it.reason, it.count, it.seconds));
     let causes: Vec<_> = puts.chain(recent.iter().map(ToString::to_string)).collect();
-    let number = |name: &str, label: &str| words::known(console.board.number(name, label));
+    let number = |name: &str, label: &str| words::known(console.source().number(name, label));
     let refused = series.refused;
     let mut tubes = by_wait.as_ref().map(|page| page.tubes.clone()).unwrap_or_default();
     tubes.retain(|tube| tube.ready > 0 && is_backlog(tube));
@@ -120,11 +119,11 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         graphs: Graphs::new(&series, span, "/?"),
         tubes,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }
 
 fn workforce(visit: &Visit) -> Workforce {
-    let number = |name, label| visit.console.board.number(name, label).unwrap_or(0);
+    let number = |name, label| visit.console.source().number(name, label).unwrap_or(0);
     Workforce::new(number("connections_workers", ""), number("jobs", "reserved"))
 }
 
@@ -134,7 +133,7 @@ fn deferred_notice(tubes: &[&TubeStatus]) -> Option<Notice> {
 }
 
 fn overdue(visit: &Visit) -> Option<Notice> {
-    let jobs = visit.console.board.number("jobs_overdue", "").filter(|jobs| *jobs > 0)?;
+    let jobs = visit.console.source().number("jobs_overdue", "").filter(|jobs| *jobs > 0)?;
     let text = format!("{} still running after the TTR.", words::many(jobs, "overdue job"));
     Some(Notice { is_bad: false, text, links: vec![("Workers".to_owned(), "/workers".to_owned())] })
 }
@@ -182,11 +181,8 @@ fn troubles(
         add(true, format!("{trouble} Showing the last known values."), Vec::new());
     }
     if status.as_ref().is_ok_and(|it| it.problems.is_none()) {
-        add(
-            false,
-            with_connection("The members could not be examined. Run `beanpole cluster status`."),
-            Vec::new(),
-        );
+        let text = "The members could not be examined. Run `beanpole cluster status`.";
+        add(false, with_connection(text), Vec::new());
     }
     let ClusterStatus { members, problems, .. } = status.unwrap_or_default();
     // The leader notices a failure some seconds before its cause is listed.
@@ -221,11 +217,8 @@ fn troubles(
     if !dead.is_empty() {
         let jobs =
             words::many(dead.iter().map(|tube| tube.jobs(&STATES)).sum::<u64>(), "failed job");
-        add(
-            false,
-            format!("{jobs} in dead-letter tubes."),
-            vec![("Failed".to_owned(), "/failed".to_owned())],
-        );
+        let links = vec![("Failed".to_owned(), "/failed".to_owned())];
+        add(false, format!("{jobs} in dead-letter tubes."), links);
     }
     let paused = by_wait.as_ref().map(|page| page.paused.as_slice()).unwrap_or_default();
     if !paused.is_empty() {

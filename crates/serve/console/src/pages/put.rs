@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use askama::Template;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use hyper::StatusCode;
 use tokio::time::timeout;
 
 use super::failure::{Failure, Objection};
@@ -13,7 +12,7 @@ use crate::body::is_text;
 use crate::fields::{BadField, Fields};
 use crate::journal::Action;
 use crate::member::Trouble;
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, ok, page, see_other};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
@@ -150,14 +149,21 @@ pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
             ]);
         }
     }
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }
 
 /// Puts the job of the form.
 pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
-    let mut request =
-        request(fields, fields.choice("writing", &WRITINGS)?, fields.number("replaces")?)?;
+    let (writing, replaces) = (fields.choice("writing", &WRITINGS)?, fields.number("replaces")?);
+    let mut request = PutRequest {
+        tube: fields.tube("tube")?,
+        priority: fields.number("priority")?.unwrap_or(PRIORITY_DEFAULT),
+        delay: fields.seconds("delay", "Delay")?.unwrap_or(0),
+        ttr: fields.seconds("ttr", "TTR")?.unwrap_or(TTR_DEFAULT),
+        body: JobBody(writing.read(fields.raw("body"))?),
+        replaces,
+    };
     if let Some(id) = request.replaces {
         let job = visit.console.member.job(id, 0).await?.job;
         keep_untouched(&mut request, fields, &job)?;
@@ -191,21 +197,6 @@ pub(crate) async fn again(visit: &Visit, objection: Objection) -> Result<Answer,
         objection,
     };
     Ok(page(shown.objection.status, &shown))
-}
-
-fn request(
-    fields: &Fields,
-    writing: Writing,
-    replaces: Option<u64>,
-) -> Result<PutRequest, BadField> {
-    Ok(PutRequest {
-        tube: fields.tube("tube")?,
-        priority: fields.number("priority")?.unwrap_or(PRIORITY_DEFAULT),
-        delay: fields.seconds("delay", "Delay")?.unwrap_or(0),
-        ttr: fields.seconds("ttr", "TTR")?.unwrap_or(TTR_DEFAULT),
-        body: JobBody(writing.read(fields.raw("body"))?),
-        replaces,
-    })
 }
 
 /// Takes the untouched fields from the job as it is now: while the form was open, its delay has run on, and

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::{Failure, Objection};
 use super::frame::Frame;
 use crate::fields::{BadField, Fields};
 use crate::member::Trouble;
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, ok, page, see_other};
 use crate::state::Visit;
 use crate::words;
 use beanpole_admin::inheritance::{self, SourcedRule};
@@ -101,13 +100,6 @@ impl RulesForm {
     }
 }
 
-impl Rule {
-    /// Its name in `tube set`.
-    pub(super) fn name(&self) -> &str {
-        rule_name(self.key)
-    }
-}
-
 fn rules_of(tube: &str, all: &[PatternRules]) -> Vec<Rule> {
     let effective = inheritance::effective(all, tube);
     let source = |it: &SourcedRule| match it.is_implied {
@@ -164,7 +156,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
         let tubes = member.tubes(request).await?.matching;
         let (frame, fields) =
             (Frame::new(visit, "Confirm", "/tubes"), fields.without(&["token", "ticket"]));
-        return Ok(page(StatusCode::OK, &Confirmation { frame, change, tubes, fields, back }));
+        return Ok(ok(&Confirmation { frame, change, tubes, fields, back }));
     }
     let values: Vec<_> =
         change.values.iter().map(|(key, value)| format!("{}={value:?}", rule_name(key))).collect();
@@ -235,8 +227,10 @@ fn copy_shown(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Res
 
 /// Puts the server's reason beside the first edited field that it names.
 fn refused(fields: &Fields, reason: &str) -> Failure {
-    let is_named =
-        |key: &&str| fields.is_edited(key) && words_of(reason).any(|it| is_word_for(it, key));
+    let words = Vec::from_iter(reason.split(|it: char| !it.is_ascii_alphanumeric() && it != '_'));
+    let is_named = |key: &&str| {
+        fields.is_edited(key) && (words.contains(key) || words.contains(&rule_name(key)))
+    };
     match RULES.into_iter().map(|(key, ..)| key).find(is_named) {
         Some(key) => BadField::new(key, labelled(reason)).into(),
         None => Trouble::Refused(labelled(reason)).into(),
@@ -259,14 +253,6 @@ fn labelled(message: &str) -> String {
         [key, rule_name(key)].into_iter().fold(text, named)
     });
     labelled.trim_start().to_owned()
-}
-
-fn words_of(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
-}
-
-fn is_word_for(word: &str, key: &str) -> bool {
-    word == key || word == rule_name(key)
 }
 
 fn label(key: &str) -> &str {

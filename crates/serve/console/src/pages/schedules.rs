@@ -1,12 +1,11 @@
 //! The schedules with their runs, and a run by hand.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use super::put::put;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{JobBody, PatternRules, PutRequest, ScheduleStatus};
@@ -28,10 +27,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         Some((status, cron))
     };
     let schedules = schedules.into_iter().filter_map(with_cron).collect();
-    Ok(page(
-        StatusCode::OK,
-        &Page { frame: Frame::new(visit, "Schedules", "/schedules"), schedules },
-    ))
+    Ok(ok(&Page { frame: Frame::new(visit, "Schedules", "/schedules"), schedules }))
 }
 
 /// Puts the job of a schedule. The schedule itself is not affected.

@@ -4,14 +4,13 @@
 use std::time::Duration;
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use super::tube::{STATES, chosen_state};
 use super::tubes::searched_tubes;
 use crate::body;
-use crate::reply::{Answer, page, see_other};
+use crate::reply::{Answer, ok, see_other};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{JobSelection, JobState, JobStatus, JobsRequest, PAGE_MAX};
@@ -61,7 +60,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         older: fields.text("older").to_owned(),
         found,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }
 
 async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> {
@@ -76,7 +75,7 @@ async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> 
         failed: None,
     };
     let mut found = Found { looked_at: fields.number("looked")?.unwrap_or(0), ..Found::default() };
-    found.total = console.board.number("jobs", "ready").map(|_| console.board.sum("jobs"));
+    found.total = console.source().number("jobs", "ready").map(|_| console.source().sum("jobs"));
     let earlier: Vec<u64> =
         fields.all("found").filter_map(|id| id.parse().ok()).take(PAGE_MAX).collect();
     if !earlier.is_empty() {
@@ -105,27 +104,17 @@ async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> 
         let is_full = found.jobs.len() >= PAGE_MAX;
         // A full page is left behind by the next one.
         let kept = if is_full { &[][..] } else { &found.jobs[..] };
+        let kept: Vec<String> = kept.iter().map(|job| job.id.to_string()).collect();
+        let asked = ["tubes", "state", "older", "contains"].map(|name| (name, fields.raw(name)));
+        let looked = found.looked_at.to_string();
+        let continuation = |stop| {
+            let place = [("after", &**after), ("looked", &*looked), ("stop", stop)];
+            let kept = kept.iter().map(|id| ("found", id.as_str()));
+            words::link("/search", asked.into_iter().chain(place).chain(kept))
+        };
         let is_stopped = fields.filled("stop").is_some();
-        found.next = Some(continuation(visit, after, found.looked_at, kept, false));
-        found.stop = (!is_full && !is_stopped)
-            .then(|| continuation(visit, after, found.looked_at, kept, true));
+        found.next = Some(continuation(""));
+        found.stop = (!is_full && !is_stopped).then(|| continuation("1"));
     }
     Ok(found)
-}
-
-/// The address of the page that goes on from here.
-fn continuation(
-    visit: &Visit,
-    after: &str,
-    looked: u64,
-    kept: &[JobStatus],
-    stops: bool,
-) -> String {
-    let fields = &visit.fields;
-    let (looked, stop) = (looked.to_string(), if stops { "1" } else { "" });
-    let asked = ["tubes", "state", "older", "contains"].map(|name| (name, fields.raw(name)));
-    let place = [("after", after), ("looked", &*looked), ("stop", stop)];
-    let kept: Vec<String> = kept.iter().map(|job| job.id.to_string()).collect();
-    let kept = kept.iter().map(|id| ("found", id.as_str()));
-    words::link("/search", asked.into_iter().chain(place).chain(kept))
 }

@@ -1,7 +1,6 @@
 //! One tube: its figures, rules and jobs.
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
@@ -10,7 +9,7 @@ use super::tubes::preview;
 use crate::body;
 use crate::fields::{BadField, Fields};
 use crate::plot::Graphs;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::trash::{is_trash, untrashed};
 use crate::words;
@@ -133,5 +132,5 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         next,
         tube,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }

@@ -3,12 +3,11 @@
 use std::num::NonZeroUsize;
 
 use askama::Template;
-use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::fields::Fields;
-use crate::reply::{Answer, page};
+use crate::reply::{Answer, ok};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{PoolView, TubeSort, TubeStatus, TubesPage, TubesRequest};
@@ -151,5 +150,5 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         next,
         pattern,
     };
-    Ok(page(StatusCode::OK, &shown))
+    Ok(ok(&shown))
 }
