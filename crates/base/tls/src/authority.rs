@@ -43,7 +43,7 @@ impl Authority {
     ///
     /// [`FileError`].
     pub fn open(dir: &Path, days: u32) -> Result<Self, FileError> {
-        let now = Duration::from_nanos(SystemClock::new(None).wall_nanos());
+        let now = now();
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
         if !key.exists() && !certificate.exists() {
             return Self::begin(dir, days, now);
@@ -208,6 +208,11 @@ fn params(name: &str, life: Duration, now: Duration) -> CertificateParams {
     params.not_before = date_time_ymd(1970, 1, 1) + now.saturating_sub(BACKDATED);
     params.not_after = date_time_ymd(1970, 1, 1) + now + life;
     params
+}
+
+/// The time since 1970.
+pub(super) fn now() -> Duration {
+    Duration::from_nanos(SystemClock::new(None).wall_nanos())
 }
 
 fn write_new(path: &Path, text: &str) -> Result<(), FileError> {

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::UnixTime;
 use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
+use super::config::Configs;
 use super::failure::{Failure, seconds};
 use super::files::{FileError, Files, Own, Trust};
 use super::generation::{self, Generations};
@@ -239,15 +240,11 @@ impl Tls {
     ///
     /// A [`Failure`], or the connection has ended.
     pub async fn accept(&self, stream: &mut Stream, clients: Clients) -> io::Result<()> {
-        self.enlist(stream);
-        let config = {
-            let configs = &self.current.read().configs;
-            match clients {
-                Clients::All => configs.accept.clone(),
-                Clients::Certified => configs.accept_certified.clone(),
-            }
-        };
-        self.accept_with(stream, config).await
+        self.accept_with(stream, |configs| match clients {
+            Clients::All => configs.accept.clone(),
+            Clients::Certified => configs.accept_certified.clone(),
+        })
+        .await
     }
 
     /// Like [`Self::accept`], but a client certificate is optional. The caller must check
@@ -257,9 +254,7 @@ impl Tls {
     ///
     /// As [`Self::accept`], also for a certificate that is not trusted.
     pub async fn accept_optional(&self, stream: &mut Stream) -> io::Result<()> {
-        self.enlist(stream);
-        let config = self.current.read().configs.accept_optional.clone();
-        self.accept_with(stream, config).await
+        self.accept_with(stream, |configs| configs.accept_optional.clone()).await
     }
 
     /// Encrypts a connection that was made to `address`, a host and a port. The certificate of the other side
@@ -283,8 +278,10 @@ impl Tls {
     async fn accept_with(
         &self,
         stream: &mut Stream,
-        config: Option<Arc<ServerConfig>>,
+        choose: impl FnOnce(&Configs) -> Option<Arc<ServerConfig>>,
     ) -> io::Result<()> {
+        self.enlist(stream);
+        let config = choose(&self.current.read().configs);
         let config =
             config.ok_or_else(|| io::Error::other("no certificate or CA is configured"))?;
         let connection = ServerConnection::new(config).map_err(Failure)?;

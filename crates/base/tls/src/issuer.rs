@@ -4,7 +4,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::text::hex;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
@@ -12,7 +11,7 @@ use rcgen::{
 };
 use sha2::{Digest, Sha256};
 
-use super::authority::{DAY, ca_params, leaf_params};
+use super::authority::{DAY, ca_params, leaf_params, now};
 use super::generation;
 use super::holder::mark_of;
 use super::lineage;
@@ -212,10 +211,6 @@ fn online_ca_params() -> CertificateParams {
 
 fn key_pair(key: &str) -> Result<KeyPair, IssueError> {
     KeyPair::from_pem(key).map_err(failed("invalid private key"))
-}
-
-fn now() -> Duration {
-    Duration::from_nanos(SystemClock::new(None).wall_nanos())
 }
 
 fn failed(what: &'static str) -> impl Fn(rcgen::Error) -> IssueError {

@@ -7,7 +7,6 @@ use rustls::pki_types::CertificateDer;
 use rustls::{Connection, HandshakeKind};
 
 use super::failure::Failure;
-use super::generation;
 
 /// The most unsent bytes that a connection keeps for its socket. Then a write waits.
 pub(super) const UNSENT_BYTES_MAX: usize = 32 << 10;
@@ -32,10 +31,6 @@ impl Session {
         self.connection.is_handshaking()
     }
 
-    pub(super) fn has_peer_certificate(&self) -> bool {
-        !self.peer_chain().is_empty()
-    }
-
     /// The certificates of the peer, leaf first.
     pub(super) fn peer_chain(&self) -> &[CertificateDer<'static>] {
         self.connection.peer_certificates().unwrap_or_default()
@@ -43,11 +38,6 @@ impl Session {
 
     pub(super) fn is_resumed(&self) -> bool {
         self.connection.handshake_kind() == Some(HandshakeKind::Resumed)
-    }
-
-    pub(super) fn peer_generation(&self) -> u64 {
-        let leaf = self.connection.peer_certificates().and_then(|chain| chain.first());
-        leaf.map_or(0, |leaf| generation::of_certificate(leaf))
     }
 
     /// Whether a read would return at once, with bytes or the end.

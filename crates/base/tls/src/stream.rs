@@ -13,6 +13,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 
+use super::generation;
 use super::holder::Holder;
 use super::session::{Session, UNSENT_BYTES_MAX};
 use super::tenure::Tenure;
@@ -60,7 +61,7 @@ impl Stream {
 
     /// Whether the peer has authenticated with a trusted certificate.
     pub fn has_peer_certificate(&self) -> bool {
-        self.session.as_ref().is_some_and(|session| session.lock().has_peer_certificate())
+        self.session.as_ref().is_some_and(|session| !session.lock().peer_chain().is_empty())
     }
 
     /// The token that the peer's certificate was issued for, if any.
@@ -84,7 +85,8 @@ impl Stream {
 
     /// The generation in the peer's certificate; 0 without one.
     pub fn peer_generation(&self) -> u64 {
-        self.session.as_ref().map_or(0, |session| session.lock().peer_generation())
+        let Some(session) = &self.session else { return 0 };
+        session.lock().peer_chain().first().map_or(0, |leaf| generation::of_certificate(leaf))
     }
 
     /// Whether it is a Unix socket.
