@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Promise, Question};
 use crate::wire;
 use beanpole_link::{Guests, LINK_BYTE, MemberPort, Secret};
-use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::clock::since_boot;
 use beanpole_system::disk::{Disk, remove_if_there, replace_file};
 use beanpole_system::random;
 use beanpole_system::simulated::reached;
@@ -26,7 +27,7 @@ const PROMISE: &str = "promise";
 const PROMISE_BYTES_MAX: u64 = 1 << 10;
 
 /// Members probe each other twice per second, so after this time each has dialed.
-const CONTACT_NANOS_MAX: u64 = 1_200_000_000;
+const CONTACT_TIME_MAX: Duration = Duration::from_millis(1200);
 
 /// The id of a cluster's first member.
 const FOUNDER: u64 = 1;
@@ -47,10 +48,10 @@ pub type Keys<'a> = &'a (dyn Fn(Origin) -> BoxFuture<'static, Result<(), String>
 #[derive(Debug)]
 struct Empty {
     peers: Arc<Peers>,
-    /// Boot times, nanoseconds.
-    listens_since: u64,
+    /// Times are since boot.
+    listens_since: Duration,
     /// The last member that has looked for a peer here, and when.
-    caller: Mutex<Option<(String, u64)>>,
+    caller: Mutex<Option<(String, Duration)>>,
 }
 
 impl Empty {
@@ -60,18 +61,14 @@ impl Empty {
             return step;
         }
         match &*self.caller.lock() {
-            Some((caller, at)) if now() < at + 2 * CONTACT_NANOS_MAX => Step::Wait(format!(
+            Some((caller, at)) if since_boot() < *at + 2 * CONTACT_TIME_MAX => Step::Wait(format!(
                 "a running cluster expects a member at this address, and calls it from {caller}, so no new one is \
                  formed. List the peers of that cluster, or stop them"
             )),
-            _ if now() < self.listens_since + CONTACT_NANOS_MAX => Step::Pause,
+            _ if since_boot() < self.listens_since + CONTACT_TIME_MAX => Step::Pause,
             _ => step,
         }
     }
-}
-
-fn now() -> u64 {
-    SystemClock::new(None).boot_nanos()
 }
 
 impl Peers {
@@ -95,7 +92,7 @@ impl Peers {
             let port = MemberPort::bind(listen).await?;
             let empty = Arc::new(Empty {
                 peers: Arc::clone(self),
-                listens_since: now(),
+                listens_since: since_boot(),
                 caller: Mutex::default(),
             });
             let (port, nobody) = (port.with_guests(Arc::clone(&empty) as _), Secret::random());
@@ -230,7 +227,7 @@ impl Guests for Empty {
             if stream.first_byte().await.is_ok_and(|it| it == Some(LINK_BYTE)) {
                 let peer = stream.peer();
                 let host = peer.rsplit_once(':').map_or(peer.as_str(), |it| it.0);
-                *self.caller.lock() = Some((host.to_owned(), now()));
+                *self.caller.lock() = Some((host.to_owned(), since_boot()));
             }
             let answer = async |asker, question| match (asker, question) {
                 (0, Question::Report { .. }) => Answer::Report(self.peers.report(None)),

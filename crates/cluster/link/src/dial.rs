@@ -118,21 +118,15 @@ pub(super) async fn dial_socket(
         let tls = us.encryption.offered();
         match attempt(tls.map(|tls| (tls, address))).await {
             Err(DialError::Tls(error)) => {
-                let plain = match us.encryption.is_required {
-                    true => None,
-                    false => attempt(None).await.ok(),
-                };
-                match plain {
-                    Some(link) => {
-                        let what = "TLS handshake failed: a member is reached only without TLS";
-                        tls.inspect(|tls| tls.tell(what, address, &error));
-                        Ok(link)
-                    }
-                    None => {
-                        sleep(REFUSED_PAUSE).await;
-                        Err(DialError::Tls(error))
-                    }
+                if !us.encryption.is_required
+                    && let Ok(link) = attempt(None).await
+                {
+                    let what = "TLS handshake failed: a member is reached only without TLS";
+                    tls.inspect(|tls| tls.tell(what, address, &error));
+                    return Ok(link);
                 }
+                sleep(REFUSED_PAUSE).await;
+                Err(DialError::Tls(error))
             }
             dialled => dialled,
         }

@@ -121,7 +121,8 @@ impl FrameDecoder {
         let mut long = match self.long.take() {
             Some(long) => long,
             None => {
-                let Some(header) = self.header()? else { return Ok(None) };
+                let Some(bytes) = self.buffer.first_chunk() else { return Ok(None) };
+                let header = Header::decode(bytes)?;
                 if header.body_len <= SHARED_BODY_BYTES_MAX {
                     return self.next_short(header);
                 }
@@ -145,11 +146,6 @@ impl FrameDecoder {
     /// The memory it holds, bytes.
     pub fn memory_bytes(&self) -> usize {
         self.buffer.capacity() + self.long.as_ref().map_or(0, |long| long.bytes.capacity())
-    }
-
-    fn header(&self) -> Result<Option<Header>, LinkError> {
-        let Some(bytes) = self.buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-        Header::decode(bytes).map(Some)
     }
 
     fn next_short(&mut self, header: Header) -> Result<Option<Frame>, LinkError> {

@@ -100,7 +100,7 @@ pub(super) async fn introduce<S: Encrypt>(
     purpose: Purpose,
     tls: Option<(&Tls, &str)>,
 ) -> Result<Option<u64>, DialError> {
-    let ours = greeting(PROTOCOL_VERSION, tls.is_some(), true);
+    let ours = greeting(tls.is_some(), true);
     stream.write_all(&ours).await?;
     let theirs = read_array::<GREETING_BYTES>(stream).await?;
     let version = version_of(&theirs).ok_or(DialError::NotAMember)?;
@@ -138,7 +138,7 @@ pub(super) async fn admit<S: Encrypt>(
     let theirs = read_array::<GREETING_BYTES>(stream).await?;
     let version = version_of(&theirs).ok_or(Rejection::NotAMember)?;
     let tls = acceptor.encryption.offered();
-    let ours = greeting(PROTOCOL_VERSION, tls.is_some(), process_of(&theirs).is_some());
+    let ours = greeting(tls.is_some(), process_of(&theirs).is_some());
     stream.write_all(&ours).await?;
     if version != PROTOCOL_VERSION {
         return Err(Rejection::Version { theirs: version });
@@ -211,15 +211,7 @@ impl Verdict {
             Rejection::WrongMember { .. } => Self::WrongMember,
             Rejection::NotAMemberYet { .. } => Self::NotAMemberYet,
             Rejection::UnknownPurpose { .. } => Self::UnknownPurpose,
-            Rejection::NotAMember
-            | Rejection::Version { .. }
-            | Rejection::BadProof
-            | Rejection::Left
-            | Rejection::TooSlow
-            | Rejection::Crowded
-            | Rejection::Io(_)
-            | Rejection::Tls(_)
-            | Rejection::InTheClear => Self::BadProof,
+            _ => Self::BadProof,
         }
     }
 }
@@ -271,10 +263,10 @@ impl Claim {
     }
 }
 
-fn greeting(version: u16, offers_tls: bool, has_process: bool) -> [u8; GREETING_BYTES] {
+fn greeting(offers_tls: bool, has_process: bool) -> [u8; GREETING_BYTES] {
     let mut bytes = [0; GREETING_BYTES];
     bytes[..4].copy_from_slice(MAGIC);
-    bytes[4..6].copy_from_slice(&version.to_le_bytes());
+    bytes[4..6].copy_from_slice(&PROTOCOL_VERSION.to_le_bytes());
     bytes[6] = u8::from(offers_tls);
     beanpole_system::random::fill(&mut bytes[8..]);
     if has_process {
@@ -313,9 +305,7 @@ fn decode_answer(bytes: &[u8; ANSWER_BYTES]) -> (u16, u128, u64) {
 
 /// The `N` bytes at offset `at`.
 fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    let mut part = [0; N];
-    part.copy_from_slice(&bytes[at..at + N]);
-    part
+    std::array::from_fn(|place| bytes[at + place])
 }
 
 async fn read_array<const N: usize>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<[u8; N]> {

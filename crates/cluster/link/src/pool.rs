@@ -28,12 +28,10 @@ const REQUESTS_MAX: usize = 64;
 
 /// Links to other members. Clones share them.
 #[derive(Clone)]
-pub struct LinkPool(Arc<Inner>);
-
-struct Inner {
+pub struct LinkPool {
     dialer: Arc<Dialer>,
     /// By member and purpose.
-    links: Mutex<BTreeMap<(u64, u8), PooledLink>>,
+    links: Arc<Mutex<BTreeMap<(u64, u8), PooledLink>>>,
 }
 
 struct Dialer {
@@ -79,12 +77,12 @@ impl LinkPool {
     ) -> Self {
         let (observer, failures) = (Box::new(observer), Failures::default());
         let dialer = Arc::new(Dialer { us: Arc::clone(us), limits, observer, failures });
-        Self(Arc::new(Inner { dialer, links: Mutex::default() }))
+        Self { dialer, links: Arc::default() }
     }
 
     /// The member that dials.
     pub fn own_member(&self) -> u64 {
-        self.0.dialer.us.member
+        self.dialer.us.member
     }
 
     /// Opens a link for the caller alone.
@@ -98,7 +96,7 @@ impl LinkPool {
         address: &str,
         purpose: Purpose,
     ) -> Result<Link, DialError> {
-        self.0.dialer.dial(member, address, purpose).await
+        self.dialer.dial(member, address, purpose).await
     }
 
     /// Sends a request over a pooled link. `None` when the link cannot be opened or ends before the
@@ -125,7 +123,7 @@ impl LinkPool {
     /// Tries `socket` in the background if the name `address` does not lead to `member`. If the member
     /// authenticates there, later dials fall back to it.
     pub fn suggest(&self, member: u64, address: &str, socket: SocketAddr) {
-        let (endpoint, dialer) = (Endpoint::shared(address), Arc::clone(&self.0.dialer));
+        let (endpoint, dialer) = (Endpoint::shared(address), Arc::clone(&self.dialer));
         if !endpoint.needs_address() {
             return;
         }
@@ -144,23 +142,23 @@ impl LinkPool {
 
     /// Counts and logs a failure to reach a process that is to join, which is not dialled through the pool.
     pub fn record_join_failure(&self, address: &str, error: &DialError) {
-        self.0.dialer.failures.record(0, address, error);
+        self.dialer.failures.record(0, address, error);
     }
 
     /// How often a member could not be dialled or left a pooled link unanswered, by cause.
     pub fn failures(&self) -> Vec<(&'static str, u64)> {
-        self.0.dialer.failures.by_cause()
+        self.dialer.failures.by_cause()
     }
 
     /// The channel of the link to `member`, whose task is started if there is none.
     fn requests(&self, member: u64, address: &str, purpose: Purpose) -> Requests {
-        let mut links = self.0.links.lock();
+        let mut links = self.links.lock();
         let key = (member, purpose as u8);
         if let Some(link) = links.get(&key).filter(|link| link.address == address) {
             return link.requests.clone();
         }
         let (requests, waiting) = mpsc::channel(REQUESTS_MAX);
-        let (dialer, address) = (Arc::clone(&self.0.dialer), address.to_owned());
+        let (dialer, address) = (Arc::clone(&self.dialer), address.to_owned());
         let link = PooledLink { address: address.clone(), requests: requests.clone() };
         drop(task::spawn(async move { dialer.serve(member, &address, purpose, waiting).await }));
         links.insert(key, link);

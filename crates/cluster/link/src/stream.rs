@@ -73,34 +73,24 @@ impl Link {
     /// Splits the link into its two directions. Dropping the writer ends the stream for the other
     /// side; dropping both closes the connection.
     pub fn split(self) -> (LinkReader, LinkWriter) {
-        let stream = Arc::new(self.stream);
-        let is_closed_here = Arc::new(AtomicBool::new(false));
+        let Self { stream, stall_max, .. } = self;
+        let shared = Arc::new(Shared { stream, is_closed_here: AtomicBool::new(false) });
         let reader = LinkReader {
-            stream: Arc::clone(&stream),
+            shared: Arc::clone(&shared),
             decoder: FrameDecoder::new(),
             slice_bytes: 0,
-            is_closed_here: Arc::clone(&is_closed_here),
         };
-        let writer = LinkWriter {
-            stream,
-            buffer: Vec::new(),
-            sent: 0,
-            stall_max: self.stall_max,
-            is_closed_here,
-        };
-        (reader, writer)
+        (reader, LinkWriter { shared, buffer: Vec::new(), sent: 0, stall_max })
     }
 }
 
 /// Reads the frames of a link.
 #[derive(Debug)]
 pub struct LinkReader {
-    stream: Arc<Stream>,
+    shared: Arc<Shared>,
     decoder: FrameDecoder,
     /// The bytes that were read since the last yield.
     slice_bytes: usize,
-    /// Set before our side closes the connection, so that the end is not taken for the other's.
-    is_closed_here: Arc<AtomicBool>,
 }
 
 impl LinkReader {
@@ -120,11 +110,9 @@ impl LinkReader {
                 self.slice_bytes = 0;
                 yield_now().await;
             }
-            let read = self.stream.read_buf(&mut self.decoder.space()).await;
+            let read = self.shared.stream.read_buf(&mut self.decoder.space()).await;
+            self.shared.check_open()?;
             match read {
-                _ if self.is_closed_here.load(Ordering::Relaxed) => {
-                    return Err(LinkError::ClosedHere);
-                }
                 Ok(0) if self.decoder.is_between_frames() => return Ok(None),
                 Ok(0) => return Err(LinkError::Closed),
                 Ok(count) => self.slice_bytes += count,
@@ -149,22 +137,19 @@ impl LinkReader {
     ///
     /// [`LinkError`]. An invalid frame closes the link.
     pub fn next_arrived(&mut self) -> Result<Option<Frame>, LinkError> {
-        if self.is_closed_here.load(Ordering::Relaxed) {
-            return Err(LinkError::ClosedHere);
-        }
-        self.decoder.take().inspect_err(|_| end(&self.stream, &self.is_closed_here))
+        self.shared.check_open()?;
+        self.decoder.take().inspect_err(|_| self.shared.close())
     }
 }
 
 /// Collects frames in a buffer, which [`flush`](Self::flush) sends.
 #[derive(Debug)]
 pub struct LinkWriter {
-    stream: Arc<Stream>,
+    shared: Arc<Shared>,
     buffer: Vec<u8>,
     /// The number of bytes of the buffer that are sent.
     sent: usize,
     stall_max: Duration,
-    is_closed_here: Arc<AtomicBool>,
 }
 
 impl LinkWriter {
@@ -220,10 +205,8 @@ impl LinkWriter {
     /// Any error closes the link, for reading too.
     pub async fn flush(&mut self) -> Result<(), LinkError> {
         let mut slice_end = self.sent + SLICE_BYTES;
-        while self.buffered() > 0 || self.stream.has_unsent() {
-            if self.is_closed_here.load(Ordering::Relaxed) {
-                return Err(LinkError::ClosedHere);
-            }
+        while self.buffered() > 0 || self.shared.stream.has_unsent() {
+            self.shared.check_open()?;
             if self.buffered() == 0 {
                 self.writable().await?;
                 continue;
@@ -232,7 +215,8 @@ impl LinkWriter {
                 slice_end += SLICE_BYTES;
                 yield_now().await;
             }
-            match self.stream.try_write(&self.buffer[self.sent..slice_end.min(self.buffer.len())]) {
+            let slice = &self.buffer[self.sent..slice_end.min(self.buffer.len())];
+            match self.shared.stream.try_write(slice) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable().await?,
                 Err(error) => return Err(self.fail(error.into())),
@@ -246,11 +230,11 @@ impl LinkWriter {
 
     /// Closes the link at once in both directions. The reader gets [`LinkError::ClosedHere`].
     pub fn close(&mut self) {
-        end(&self.stream, &self.is_closed_here);
+        self.shared.close();
     }
 
     async fn writable(&mut self) -> Result<(), LinkError> {
-        match timeout(self.stall_max, self.stream.ready(Interest::WRITABLE)).await {
+        match timeout(self.stall_max, self.shared.stream.ready(Interest::WRITABLE)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.fail(error.into())),
             Err(_) => Err(self.fail(LinkError::TimedOut)),
@@ -265,7 +249,27 @@ impl LinkWriter {
 
 impl Drop for LinkWriter {
     fn drop(&mut self) {
-        self.stream.shutdown(Shutdown::Write);
+        self.shared.stream.shutdown(Shutdown::Write);
+    }
+}
+
+/// What the two directions of a link have in common.
+#[derive(Debug)]
+struct Shared {
+    stream: Stream,
+    /// Set before our side closes the connection, so that the end is not taken for the other's.
+    is_closed_here: AtomicBool,
+}
+
+impl Shared {
+    fn check_open(&self) -> Result<(), LinkError> {
+        let is_closed = self.is_closed_here.load(Ordering::Relaxed);
+        if is_closed { Err(LinkError::ClosedHere) } else { Ok(()) }
+    }
+
+    fn close(&self) {
+        self.is_closed_here.store(true, Ordering::Relaxed);
+        self.stream.shutdown(Shutdown::Both);
     }
 }
 
@@ -273,9 +277,4 @@ impl Drop for LinkWriter {
 /// buffers itself.
 pub(super) fn prepare(socket: &Socket) -> io::Result<()> {
     socket.limit_silence(UNACKNOWLEDGED_MAX, KEEPALIVE)
-}
-
-fn end(stream: &Stream, is_closed_here: &AtomicBool) {
-    is_closed_here.store(true, Ordering::Relaxed);
-    stream.shutdown(Shutdown::Both);
 }
