@@ -13,7 +13,7 @@ use super::early::{Scope, Sequenced};
 use super::ends::End;
 use super::outbox::Weight;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Incarnation, MemberId, OpNumber, Part, Queue};
+use beanpole_queue::{Incarnation, MemberId, Part, Queue};
 
 /// The most bytes and ops of one member that may wait here. That is twice the member's own window,
 /// so that a member that keeps to its window never has to wait.
@@ -259,28 +259,22 @@ impl MemberInbox {
                 (self.incarnation, self.next) = (*incarnation, 1);
                 self.push(part)
             }
+            Part::Ops { incarnation, .. } if *incarnation < self.incarnation => Offer::Taken,
             Part::Ops { incarnation, first, ops, .. } => {
-                self.offer_ops(part, (*incarnation, *first), ops.len() as u64)
+                if *incarnation > self.incarnation || first.0 > self.next {
+                    self.round += 1;
+                    return Offer::Restart(self.round);
+                }
+                let end = first.0 + ops.len() as u64;
+                if end <= self.next && !planted::is(Bug::ResendApplied) {
+                    return Offer::Taken;
+                }
+                self.next = self.next.max(end);
+                self.push(part)
             }
             // Only the leader itself makes other parts.
             _ => Offer::Taken,
         }
-    }
-
-    fn offer_ops(&mut self, part: &Part, at: (Incarnation, OpNumber), count: u64) -> Offer {
-        let (incarnation, first) = at;
-        if incarnation < self.incarnation {
-            return Offer::Taken;
-        }
-        if incarnation > self.incarnation || first.0 > self.next {
-            self.round += 1;
-            return Offer::Restart(self.round);
-        }
-        if first.0 + count <= self.next && !planted::is(Bug::ResendApplied) {
-            return Offer::Taken;
-        }
-        self.next = self.next.max(first.0 + count);
-        self.push(part)
     }
 
     fn push(&mut self, part: &Part) -> Offer {
@@ -300,7 +294,9 @@ impl MemberInbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_queue::{Action, Batch, ConnectionNumber, JobId, LogicalTime, Nobody, Op, Turn};
+    use beanpole_queue::{
+        Action, Batch, ConnectionNumber, JobId, LogicalTime, Nobody, Op, OpNumber, Turn,
+    };
 
     const MEMBER: MemberId = MemberId(2);
     const INCARNATION: Incarnation = Incarnation(3);

@@ -47,6 +47,7 @@ pub struct Outbox {
     sequenced_more: Notify,
 }
 
+#[derive(Default)]
 struct Ops {
     /// Whether ops may be sent, because the number of the incarnation is known to be new.
     is_open: bool,
@@ -346,20 +347,7 @@ impl Ops {
     fn new(signature: Signature) -> Self {
         let Signature { member, incarnation } = signature;
         let open = Part::Open { member, incarnation, grace_millis: 0 };
-        Self {
-            is_open: false,
-            absence: Absence::default(),
-            waiting: VecDeque::new(),
-            next: OpNumber(1),
-            last_end: None,
-            last_early: OpNumber(0),
-            sequenced: OpNumber(0),
-            unanswered: VecDeque::new(),
-            sent: VecDeque::new(),
-            resend: VecDeque::from([open]),
-            sent_weight: Weight::default(),
-            weight: Weight::default(),
-        }
+        Self { next: OpNumber(1), resend: VecDeque::from([open]), ..Self::default() }
     }
 
     fn sequence(&mut self, last: OpNumber) -> Vec<ConnectionNumber> {
