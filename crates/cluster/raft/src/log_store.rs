@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -164,12 +164,7 @@ impl LogStore {
     /// The term and the index of the last entry.
     pub(super) fn end(&self) -> (u64, u64) {
         let state = self.shared.state.lock();
-        state
-            .last
-            .or(state.purged)
-            .as_ref()
-            .map(encoding::entry_id)
-            .map_or((0, 0), |id| (id.term, id.index))
+        state.last.or(state.purged).map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
     /// True if the entry `index` and all after it are in memory.
@@ -227,26 +222,18 @@ impl LogStore {
         range: R,
     ) -> impl Stream<Item = io::Result<Entry>> + Send + use<R> {
         let (start, end) = self.bounds(&range);
-        let position = (self.clone(), start, Vec::new().into_iter());
-        futures_util::stream::unfold(position, move |(store, mut at, mut ready)| async move {
-            if let Some(entry) = ready.next() {
-                return Some((Ok(entry), (store, at, ready)));
-            }
+        let reads = stream::try_unfold((self.clone(), start), move |(store, at)| async move {
             if at >= end {
-                return None;
+                return Ok(None);
             }
-            match store.read(at, end).await {
-                Ok(entries) if entries.is_empty() => {
-                    let error =
-                        io::Error::other(format!("entry {at} was removed while it was read"));
-                    return Some((Err(error), (store, end, ready)));
-                }
-                Ok(entries) => ready = entries.into_iter(),
-                Err(error) => return Some((Err(error), (store, end, ready))),
+            let entries = store.read(at, end).await?;
+            if entries.is_empty() {
+                return Err(io::Error::other(format!("entry {at} was removed while it was read")));
             }
-            at += ready.len() as u64;
-            ready.next().map(|entry| (Ok(entry), (store, at, ready)))
-        })
+            let next = at + entries.len() as u64;
+            Ok(Some((stream::iter(entries).map(Ok), (store, next))))
+        });
+        reads.try_flatten()
     }
 
     /// The first entries of `start..end`; none if the first has been truncated or purged. Entries that are not in
@@ -331,18 +318,12 @@ impl State {
         }
     }
 
-    fn pop_front(&mut self) {
-        if let Some(recent) = self.recent.pop_front() {
-            self.recent_bytes -= recent.bytes;
-        }
-    }
-
     /// Drops the oldest entries up to `index` until at most `bytes_max` are left.
     fn shrink(&mut self, index: u64, bytes_max: usize) {
         while self.recent_bytes > bytes_max
-            && self.recent.front().is_some_and(|recent| recent.entry.log_id.index <= index)
+            && let Some(recent) = self.recent.pop_front_if(|it| it.entry.log_id.index <= index)
         {
-            self.pop_front();
+            self.recent_bytes -= recent.bytes;
         }
     }
 }
@@ -397,7 +378,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let first_appended = self.shared.state.lock().first_appended;
         let (earlier, own) = placeholders::divide(start..end, first_appended);
         let own = self.entries(own).map_ok(placeholders::for_entry);
-        futures_util::stream::iter(earlier.map(Ok)).chain(own)
+        stream::iter(earlier.map(Ok)).chain(own)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -496,8 +477,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if state.last.is_none_or(|last| Some(last.index) <= index) {
             return Ok(());
         }
-        while state.recent.back().is_some_and(|recent| Some(recent.entry.log_id.index) > index) {
-            let recent = state.recent.pop_back().expect("there is a last one");
+        while let Some(recent) = state.recent.pop_back_if(|it| Some(it.entry.log_id.index) > index)
+        {
             state.recent_bytes -= recent.bytes;
         }
         state.last = last_log_id.or(state.purged);

@@ -17,7 +17,7 @@ use tokio::task::{JoinError, JoinHandle};
 
 use super::cluster::{Administration, Cluster, Network, Starting};
 use super::log_store::LogStore;
-use super::proposer::{Proposer, Stopped};
+use super::proposer::Stopped;
 use super::reads::ReadRequests;
 use super::replica::Replica;
 use super::replicated_log::ReplicatedLog;
@@ -262,7 +262,7 @@ impl Opened {
             identify(meeting, member, store.owner.cluster);
         let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
         let links = link_pool(&identity, &timing, Arc::clone(&reachability));
-        let network = Network::new(&links, &clock, &log, &replica.awaited());
+        let network = Network::new(&links, &clock, &log, &replica.awaited);
         let machine = StateMachine::new(Arc::clone(&replica));
         let raft = Raft::new(member, config(&timing)?, network.clone(), log.clone(), machine);
         let raft = raft.await.map_err(failed)?;
@@ -304,7 +304,7 @@ impl Opened {
             lease,
             crowding: self.crowding,
             reachability,
-            rollbacks: network.rollbacks(),
+            rollbacks: Arc::clone(&network.rollbacks),
             links,
             timing,
             info,
@@ -356,29 +356,13 @@ impl Node {
         reads: Arc<ReadRequests>,
         upkeep: Upkeep,
     ) -> Self {
-        let (replica, outbox) = (Arc::clone(&cluster.replica), Arc::clone(&cluster.outbox));
-        let reading = reads.run(cluster.read_index(), outbox, replica);
         let upkeep = ReplicatedLog::keep(cluster.raft.clone(), cluster.log.clone(), upkeep);
-        let dead_after = cluster.timing.dead_after.as_millis();
-        let (member, leader) = (Arc::clone(&cluster), Arc::clone(&cluster));
-        let proposer = Proposer {
-            raft: cluster.raft.clone(),
-            log: cluster.log.clone(),
-            replica: Arc::clone(&cluster.replica),
-            outbox: Arc::clone(&cluster.outbox),
-            inbox: Arc::clone(&cluster.inbox),
-            clock: Arc::clone(&cluster.clock),
-            reachability: Arc::clone(&cluster.reachability),
-            estimates: cluster.estimates(),
-            may_use_floor: Box::new(move || Box::pin(Arc::clone(&leader).may_use_floor())),
-            has_majority: Box::new(move || member.leads_a_majority()),
-            grace_millis: u32::try_from(dead_after).unwrap_or(u32::MAX),
-        };
         let mut tasks = cluster.run(port);
-        tasks.push(task::spawn(reading));
+        tasks.push(task::spawn(serve_reads(Arc::clone(&cluster), reads)));
         tasks.push(task::spawn(note_long_life(Arc::clone(&cluster))));
         tasks.push(task::spawn(upkeep));
-        Self { cluster, proposer: task::spawn(proposer.run()), tasks }
+        let proposer = task::spawn(Arc::clone(&cluster).keep_proposing());
+        Self { cluster, proposer, tasks }
     }
 
     /// Completes when clients can be served: everything acknowledged before is applied, the log has
@@ -469,6 +453,10 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.abort_tasks();
     }
+}
+
+async fn serve_reads(cluster: Arc<Cluster>, reads: Arc<ReadRequests>) {
+    reads.run(&|scope| cluster.read_index(scope), &cluster.outbox, &cluster.replica).await;
 }
 
 /// Notes that this start was no crash loop once it has served for [`SHORT_LIFE`] without a halved hot share. Never

@@ -24,8 +24,11 @@ pub(super) const STEP_LIMIT: Duration = Duration::from_millis(10);
 
 /// How long jobs have taken, and which scheduled ones were not put. What a start applies again does not count.
 pub(super) struct JobTimes {
+    /// How long jobs were ready before they were reserved.
     pub(super) waited: Histogram,
+    /// How long they were reserved before they were deleted.
     pub(super) held: Histogram,
+    /// Its lock comes after that of the state.
     pub(super) by_tube: Mutex<TubeTimes>,
     pub(super) missed_runs: MissedRuns,
 }

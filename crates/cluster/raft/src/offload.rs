@@ -1,7 +1,6 @@
 //! Encodes messages with large jobs off the main thread.
 
 use beanpole_link::{LinkWriter, write_frame};
-use beanpole_queue::Part;
 pub(crate) use beanpole_system::offload::{LARGE_BYTES, run};
 
 /// Adds a frame whose body of about `bytes` is appended by `write`. Cancelling this adds nothing.
@@ -20,12 +19,4 @@ pub(crate) async fn feed(
         frame
     });
     writer.feed_frames(framed.await);
-}
-
-/// The size of the job bodies in `part`.
-pub(crate) fn body_bytes(part: &Part) -> usize {
-    match part {
-        Part::Ops { ops, .. } => ops.iter().map(|op| op.action.body_bytes()).sum(),
-        _ => 0,
-    }
 }

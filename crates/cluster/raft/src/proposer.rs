@@ -9,25 +9,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
-use openraft::{Raft, ReadPolicy};
 use tokio::sync::oneshot;
 
-use super::log_store::LogStore;
-use super::replica::Replica;
+use super::cluster::Cluster;
 use super::roles::Roles;
-use super::state_machine::StateMachine;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
-use beanpole_coordination::clock::LogicalClock;
 use beanpole_coordination::deferred_sync::{has_only_deferrable_ops, may_defer_sync};
-use beanpole_coordination::inbox::Inbox;
 use beanpole_coordination::next_entry::NextEntry;
-use beanpole_coordination::outbox::Outbox;
-use beanpole_coordination::reachability::Reachability;
 use beanpole_queue::{Batch, Level, LogicalTime, MemberId, Part};
 use beanpole_system::simulated::reached;
 use beanpole_wal::wal::WRITES_IN_FLIGHT_MAX;
@@ -80,41 +73,21 @@ const ADVANCE_GAP: Duration = Duration::from_millis(2);
 const ADVANCE_PAUSE: Duration = Duration::from_millis(1);
 const ADVANCE_LONG: Duration = Duration::from_millis(10);
 
-/// Estimates the logical time from the other members' clocks. Used if this member's own time is unknown or
-/// outdated.
-pub(super) type Estimates = Arc<dyn Fn() -> BoxFuture<'static, LogicalTime> + Send + Sync>;
-
-pub(super) struct Proposer {
-    pub(super) raft: Raft<TypeConfig, StateMachine>,
-    pub(super) log: LogStore,
-    pub(super) replica: Arc<Replica>,
-    pub(super) outbox: Arc<Outbox>,
-    pub(super) inbox: Arc<Inbox>,
-    pub(super) clock: Arc<LogicalClock>,
-    pub(super) reachability: Arc<Reachability>,
-    pub(super) estimates: Estimates,
-    /// Whether the level is at [`Level::FLOOR`], or this leader's entries may raise it there.
-    pub(super) may_use_floor: Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>,
-    /// Whether a quorum has recently acknowledged this leader.
-    pub(super) has_majority: Box<dyn Fn() -> bool + Send + Sync>,
-    /// How long the jobs of a member's previous incarnation stay reserved after its next one opens,
-    /// in milliseconds. Not used if there is only one voter.
-    pub(super) grace_millis: u32,
-}
-
 /// openraft has stopped, so this member cannot continue.
 #[derive(Debug, thiserror::Error)]
 #[error("the log has stopped: {0}")]
 pub struct Stopped(String);
 
-impl Proposer {
+impl Cluster {
+    /// Proposes entries whenever this member leads.
+    ///
     /// Runs until openraft stops. Cancelling it loses nothing, because each member's outbox keeps
     /// its ops until they are applied.
     ///
     /// # Errors
     ///
     /// [`Stopped`] when openraft has stopped.
-    pub(super) async fn run(self) -> Result<(), Stopped> {
+    pub(super) async fn keep_proposing(self: Arc<Self>) -> Result<(), Stopped> {
         loop {
             let leader = self.until_leading().await?;
             let Some(time) = self.take_over(leader).await? else {
@@ -139,11 +112,11 @@ impl Proposer {
     }
 
     /// True if a timer of the queue is due, which takes an entry to fire.
-    fn is_due(&self, now: LogicalTime) -> bool {
+    fn is_timer_due(&self, now: LogicalTime) -> bool {
         self.replica.deadline(ADVANCE_GAP).is_some_and(|deadline| deadline <= now)
     }
 
-    fn leads(&self, leader: LeaderId) -> bool {
+    fn leads_as(&self, leader: LeaderId) -> bool {
         leading(&self.raft) == Some(leader)
     }
 
@@ -153,21 +126,21 @@ impl Proposer {
     async fn take_over(&self, leader: LeaderId) -> Result<Option<Time>, Stopped> {
         while self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
             self.raft.is_initialized().await.map_err(|fatal| Stopped(fatal.to_string()))?;
-            if !self.leads(leader) {
+            if !self.leads_as(leader) {
                 return Ok(None);
             }
             tokio::time::sleep(RETRY).await;
         }
-        if !(self.may_use_floor)().await {
+        if !self.may_use_floor().await {
             return Ok(None);
         }
         let time = if self.clock.is_running() { Time::Known } else { Time::Estimated };
         let estimate = match time {
             Time::Known if !self.clock.is_outdated() => None,
-            _ => Some((self.estimates)().await),
+            _ => Some(self.estimate_time().await),
         };
         // The clock may follow the next leader by now.
-        if !self.leads(leader) {
+        if !self.leads_as(leader) {
             return Ok(None);
         }
         self.replica.with_state(|state| {
@@ -206,7 +179,7 @@ struct Proposal {
 
 /// The proposer's state during one term as leader.
 struct Term<'a> {
-    proposer: &'a Proposer,
+    cluster: &'a Cluster,
     leader: LeaderId,
     /// When the cluster was last found to be unavailable. While this is set, entries begin with
     /// `Part::Returned`; it is cleared when one of them is applied.
@@ -224,19 +197,14 @@ struct Term<'a> {
 
 type Answer = Result<ClientWriteResult<TypeConfig>, oneshot::error::RecvError>;
 
-enum Event {
-    Answered(Answer),
-    Woken,
-}
-
 impl<'a> Term<'a> {
-    fn new(proposer: &'a Proposer, leader: LeaderId, time: Time) -> Self {
-        let (metrics, now) = (proposer.raft.server_metrics(), proposer.clock.now());
+    fn new(cluster: &'a Cluster, leader: LeaderId, time: Time) -> Self {
+        let (metrics, now) = (cluster.raft.server_metrics(), cluster.clock.now());
         // A timer that is already due means that the previous leader's clock ran on while it could
         // not commit.
-        let was_away = time == Time::Estimated || proposer.is_due(now);
+        let was_away = time == Time::Estimated || cluster.is_timer_due(now);
         Self {
-            proposer,
+            cluster,
             leader,
             away_at: was_away.then_some(now),
             next: NextEntry::default(),
@@ -252,13 +220,13 @@ impl<'a> Term<'a> {
     /// Runs until this member loses leadership. Proposals in flight may be lost then, and the
     /// members resend their ops.
     async fn run(mut self) -> Result<(), Stopped> {
-        while self.proposer.leads(self.leader) {
+        while self.cluster.leads_as(self.leader) {
             // Read the clock once, for both proposing and sleeping. A deadline between two readings
             // would be missed.
-            let now = self.proposer.clock.now();
+            let now = self.cluster.clock.now();
             // Logical time keeps running without a quorum. Record the outage, so that what expires
             // during it is not counted against clients.
-            if self.proposer.is_due(now) && !(self.proposer.has_majority)() {
+            if self.cluster.is_timer_due(now) && !self.cluster.leads_a_majority() {
                 self.away_at = Some(now);
             }
             while self.has_room(now) {
@@ -267,16 +235,15 @@ impl<'a> Term<'a> {
                 self.propose(batch, is_advance).await?;
             }
             // Sequence early ops now: their replies must not wait for the entries in flight.
-            let Proposer { outbox, inbox, .. } = self.proposer;
+            let Cluster { outbox, inbox, .. } = self.cluster;
             if !self.next.is_full()
                 && !self.has_room(now)
                 && (outbox.has_unsequenced() || inbox.has_unsequenced())
             {
                 self.gather(now);
             }
-            match self.next_event(now).await {
-                Event::Woken => {}
-                Event::Answered(answer) => self.answered(answer).await?,
+            if let Some(answer) = self.next_answer(now).await {
+                self.answered(answer).await?;
             }
             if self.in_flight.len() < PROPOSALS_ALWAYS && self.awaited_ops() > 0 {
                 // The runtime polls its sockets before it resumes this task, so ops that have
@@ -289,7 +256,7 @@ impl<'a> Term<'a> {
 
     /// The number of ops whose clients are waiting for the next entry.
     fn awaited_ops(&self) -> usize {
-        let Proposer { outbox, inbox, .. } = self.proposer;
+        let Cluster { outbox, inbox, .. } = self.cluster;
         self.next.awaited_ops() + outbox.waiting_ops() + inbox.waiting_ops()
     }
 
@@ -307,14 +274,14 @@ impl<'a> Term<'a> {
     fn next_at(&self) -> LogicalTime {
         let has_place = self.in_flight.len() < PROPOSALS_OVERLAPPING;
         // Slightly slower than the log, so that no member's log makes an entry wait a second time.
-        let gap = self.proposer.log.overlap_gap().filter(|_| has_place).map(|gap| gap * 9 / 8);
+        let gap = self.cluster.log.overlap_gap().filter(|_| has_place).map(|gap| gap * 9 / 8);
         self.proposed_at.after(gap.unwrap_or(NEXT_AFTER).clamp(NEXT_AFTER_MIN, NEXT_AFTER))
     }
 
     /// Moves pending parts into the next entry, and acknowledges this member's early ops among
     /// them.
     fn gather(&mut self, now: LogicalTime) {
-        let Proposer { outbox, inbox, replica, .. } = self.proposer;
+        let Cluster { outbox, inbox, replica, .. } = self.cluster;
         if self.next.gather(outbox, inbox, now)
             && let Some(last) = inbox.last_sequenced(replica.member())
         {
@@ -327,7 +294,7 @@ impl<'a> Term<'a> {
         self.gather(now);
         let is_advance = self.away_at.is_none() && !self.is_next_due(now);
         let must_wait = self.is_advancing || now < self.paused_until;
-        if is_advance && (must_wait || !self.proposer.is_due(now)) {
+        if is_advance && (must_wait || !self.cluster.is_timer_due(now)) {
             return None;
         }
         self.is_advancing |= is_advance;
@@ -337,7 +304,7 @@ impl<'a> Term<'a> {
 
     /// True if the next entry must be proposed now. Otherwise it is empty, or held.
     fn is_next_due(&mut self, now: LogicalTime) -> bool {
-        let Proposer { replica, inbox, .. } = self.proposer;
+        let Cluster { replica, inbox, .. } = self.cluster;
         if !self.next.is_due(inbox, now) {
             return false;
         }
@@ -357,9 +324,9 @@ impl<'a> Term<'a> {
 
     /// Takes the parts of the next entry.
     fn parts(&mut self) -> Vec<Part> {
-        let mut parts = self.next.take(&self.proposer.inbox);
+        let mut parts = self.next.take(&self.cluster.inbox);
         // So whatever this version proposes is applied at the floor or above, and nothing else has to check for that.
-        if self.proposer.replica.with_state(|state| state.queue.level()) < Level::FLOOR {
+        if self.cluster.replica.with_state(|state| state.queue.level()) < Level::FLOOR {
             parts.insert(0, Part::Level { level: Level::FLOOR });
         }
         if self.away_at.is_some() {
@@ -381,18 +348,20 @@ impl<'a> Term<'a> {
     /// before the entry's ops. If they waited for the failure detector's next tick, jobs could be
     /// handed to dead workers.
     fn disconnections(&self) -> Vec<Part> {
-        let record = |member| {
-            let status = self.proposer.replica.with_state(|state| state.queue.member(member))?;
+        let record = |member: MemberId| {
+            let status = self.cluster.replica.status_of(member.0)?;
             let record = Part::Hearing { member, incarnation: status.incarnation, is_heard: false };
             (status.is_heard && !status.is_over).then_some(record)
         };
-        let members = self.proposer.reachability.disconnected();
+        let members = self.cluster.reachability.disconnected();
         members.into_iter().map(MemberId).filter_map(record).collect()
     }
 
+    /// How long the jobs of a member's previous incarnation stay reserved after its next one opens.
     fn grace_millis(&self) -> u32 {
-        let alone = self.proposer.raft.voter_ids().count() <= 1;
-        if alone { 0 } else { self.proposer.grace_millis }
+        let alone = self.cluster.raft.voter_ids().count() <= 1;
+        let dead_after = self.cluster.timing.dead_after.as_millis();
+        if alone { 0 } else { u32::try_from(dead_after).unwrap_or(u32::MAX) }
     }
 
     async fn propose(&mut self, batch: Batch, is_advance: bool) -> Result<(), Stopped> {
@@ -403,7 +372,7 @@ impl<'a> Term<'a> {
             true => Command::with_deferred_sync(batch),
             false => Command::new(batch),
         };
-        let request = self.proposer.raft.write(command).with_leader(self.leader);
+        let request = self.cluster.raft.write(command).with_leader(self.leader);
         request.responder(responder).await.map_err(|fatal| Stopped(fatal.to_string()))?;
         self.in_flight.push_back(Proposal { result, at, is_advance, has_rules });
         Ok(())
@@ -413,16 +382,16 @@ impl<'a> Term<'a> {
     /// [`beanpole_coordination::deferred_sync`].
     fn may_defer_sync(&self, batch: &Batch) -> bool {
         let oldest = self.in_flight.front().map(|proposal| proposal.at);
-        let may_be_lost = || {
-            self.proposer.replica.with_state(|state| may_defer_sync(batch, &state.queue, oldest))
-        };
+        let may_be_lost =
+            || self.cluster.replica.with_state(|state| may_defer_sync(batch, &state.queue, oldest));
         let knows_rules = || !self.in_flight.iter().any(|proposal| proposal.has_rules);
         has_only_deferrable_ops(batch) && self.is_alone() && knows_rules() && may_be_lost()
     }
 
-    async fn next_event(&mut self, now: LogicalTime) -> Event {
+    /// The answer to the oldest proposal; `None` if something else needs attention first.
+    async fn next_answer(&mut self, now: LogicalTime) -> Option<Answer> {
         let sleep = self.sleep(now);
-        let outbox = &self.proposer.outbox;
+        let outbox = &self.cluster.outbox;
         let answered = async {
             match self.in_flight.front_mut() {
                 Some(oldest) => (&mut oldest.result).await,
@@ -431,10 +400,10 @@ impl<'a> Term<'a> {
         };
         tokio::select! {
             biased;
-            answer = answered => Event::Answered(answer),
-            () = outbox.woken() => Event::Woken,
-            () = tokio::time::sleep(sleep) => Event::Woken,
-            _ = self.metrics.changed() => Event::Woken,
+            answer = answered => Some(answer),
+            () = outbox.woken() => None,
+            () = tokio::time::sleep(sleep) => None,
+            _ = self.metrics.changed() => None,
         }
     }
 
@@ -442,7 +411,7 @@ impl<'a> Term<'a> {
     fn sleep(&self, now: LogicalTime) -> Duration {
         let must_wait = (PROPOSALS_ALWAYS..PROPOSALS_MAX).contains(&self.in_flight.len());
         let next_at = must_wait.then(|| self.next_at());
-        let deadline = self.proposer.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);
+        let deadline = self.cluster.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);
         let deadline = deadline.map(|it| it.max(self.paused_until));
         let coming = [next_at, deadline, self.next.held_until()]
             .into_iter()
@@ -458,7 +427,7 @@ impl<'a> Term<'a> {
             Ok(Ok(_)) => {
                 self.away_at.take_if(|at| *at <= proposal.at);
                 self.refusals = 0;
-                let now = proposal.is_advance.then(|| self.proposer.clock.now());
+                let now = proposal.is_advance.then(|| self.cluster.clock.now());
                 if let Some(now) = now.filter(|now| now.since(proposal.at) >= ADVANCE_LONG) {
                     self.paused_until = now.after(ADVANCE_PAUSE);
                 }
@@ -475,7 +444,7 @@ impl<'a> Term<'a> {
             // being rejected.
             tokio::time::sleep((RETRY * (1 << self.refusals)).min(RETRY_MAX)).await;
             self.refusals = (self.refusals + 1).min(RETRY_DOUBLINGS_MAX);
-            let Proposer { replica, inbox, outbox, .. } = self.proposer;
+            let Cluster { replica, inbox, outbox, .. } = self.cluster;
             self.next = NextEntry::default();
             replica.with_state(|state| inbox.open(&state.queue));
             outbox.restart();
@@ -492,7 +461,7 @@ impl<'a> Term<'a> {
             tokio::select! {
                 _ = &mut later.result => drop(self.in_flight.pop_front()),
                 _ = self.metrics.changed() => {
-                    if !self.proposer.leads(self.leader) {
+                    if !self.cluster.leads_as(self.leader) {
                         return false;
                     }
                 }

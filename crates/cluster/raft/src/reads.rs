@@ -4,7 +4,6 @@
 //! gets no answer, so a read also waits for those that came before it ([`beanpole_coordination::ends`]). A read that can
 //! observe other connections also waits for their early ops ([`beanpole_coordination::early`]).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -18,15 +17,14 @@ use beanpole_coordination::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::ConnectionNumber;
 
-/// How long to wait before the next attempt when there is no leader, or an early op is not applied yet.
+/// How long a read waits for an early op that is not applied yet.
 const RETRY: Duration = Duration::from_millis(5);
 
 /// How long a read waits for ends of connections.
 const ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the leader for the read index: the last entry that this member must have applied to be up
-/// to date. `None` without a leader.
-pub(super) type ReadIndex = Arc<dyn Fn(Scope) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
+/// Asks the leader for the read index: the last entry that this member must have applied to be up to date.
+type ReadIndex<'a> = &'a (dyn Fn(Scope) -> BoxFuture<'a, u64> + Sync);
 
 /// The connections that wait to read. Each has at most one request here, because it asks again only
 /// when the last one was answered.
@@ -55,21 +53,16 @@ impl ReadRequests {
     }
 
     /// Serves the requests for as long as it is polled.
-    pub(super) async fn run(
-        self: Arc<Self>,
-        read_index: ReadIndex,
-        outbox: Arc<Outbox>,
-        replica: Arc<Replica>,
-    ) {
+    pub(super) async fn run(&self, read_index: ReadIndex<'_>, outbox: &Outbox, replica: &Replica) {
         tokio::join!(
-            self.of_jobs.run(&read_index, &outbox, &replica),
-            self.of_connections.run(&read_index, &outbox, &replica),
+            self.of_jobs.run(read_index, outbox, replica),
+            self.of_connections.run(read_index, outbox, replica)
         );
     }
 }
 
 impl Lane {
-    async fn run(&self, read_index: &ReadIndex, outbox: &Outbox, replica: &Replica) {
+    async fn run(&self, read_index: ReadIndex<'_>, outbox: &Outbox, replica: &Replica) {
         loop {
             self.woken.notified().await;
             // Connections that were closed before the read have pushed their ends after this.
@@ -86,7 +79,7 @@ impl Lane {
             }
             let index = match planted::is(Bug::StaleReads) {
                 true => replica.applied_index(),
-                false => confirmed_for(read_index, scope).await,
+                false => read_index(scope).await,
             };
             replica.applied_to(index).await;
             replica.settled(last_end.as_slice(), ENDS_TIMEOUT).await;
@@ -95,20 +88,5 @@ impl Lane {
             replica.settled(last_early.as_slice(), RETRY).await;
             replica.answer_reads(&waiting).await;
         }
-    }
-}
-
-/// The read index. Asks until there is an answer.
-pub(super) async fn confirmed(read_index: &ReadIndex) -> u64 {
-    confirmed_for(read_index, Scope::NOTHING).await
-}
-
-/// The read index for a read that observes `scope`.
-pub(super) async fn confirmed_for(read_index: &ReadIndex, scope: Scope) -> u64 {
-    loop {
-        if let Some(index) = read_index(scope).await {
-            return index;
-        }
-        tokio::time::sleep(RETRY).await;
     }
 }

@@ -13,11 +13,9 @@ use tokio::sync::Notify;
 use super::encoding;
 use super::failures::Failures;
 use super::log_store::LogStore;
-use super::missed_runs::MissedRuns;
 use super::observer::{JobTimes, STEP_LIMIT, Sessions};
 use super::operated::Operated;
 use super::session_host::{ReadId, SessionHost};
-use super::tube_times::TubeTimes;
 use super::types::{Entry, Payload};
 use super::wall_times::WallTimes;
 use beanpole_coordination::awaited_commits::AwaitedCommits;
@@ -30,14 +28,14 @@ use beanpole_datadir::snapshot::LoadedSnapshot;
 use beanpole_datadir::{SharedState, State, WaitBudget};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, Batch, ConnectionNumber, Incarnation, LogicalTime, MemberId, Op, OperatorAction, Part,
-    Queue,
+    Action, Batch, ConnectionNumber, Incarnation, LogicalTime, MemberId, MemberStatus, Op,
+    OperatorAction, Part, Queue,
 };
 use beanpole_system::busy_time::BusyTime;
 use beanpole_system::clock::since_boot;
-use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
+use beanpole_wal::wal::EntryId;
 
 /// The deadline if the queue needs another entry at once, for work that was too long for one.
 const DEADLINE_NOW: u64 = 0;
@@ -81,11 +79,14 @@ pub(super) struct Replica {
     applied_more: Notify,
     /// The time of consecutive entries, which openraft may deliver in one call or in many.
     applying: Mutex<BusyTime>,
-    awaited: Arc<AwaitedCommits>,
-    job_times: JobTimes,
+    /// Where clients wait for entries that are applied here.
+    pub(super) awaited: Arc<AwaitedCommits>,
+    pub(super) job_times: JobTimes,
     wall_times: Mutex<WallTimes>,
-    failures: Failures,
-    operated: Operated,
+    /// The failures of jobs, without those that a start applies again.
+    pub(super) failures: Failures,
+    /// Where the outcomes of an operator's changes are awaited.
+    pub(super) operated: Operated,
     /// The index and the running digest of the last entries, oldest first.
     digests: Mutex<VecDeque<(u64, u64)>>,
 }
@@ -130,38 +131,14 @@ impl Replica {
         }
     }
 
-    /// How long jobs were ready before they were reserved, and reserved before they were deleted.
-    pub(super) fn job_times(&self) -> [HistogramFigures; 2] {
-        [self.job_times.waited.figures(), self.job_times.held.figures()]
-    }
-
-    /// The same by tube. Its lock comes after that of the state.
-    pub(super) fn tube_times(&self) -> &Mutex<TubeTimes> {
-        &self.job_times.by_tube
-    }
-
-    pub(super) fn missed_runs(&self) -> &MissedRuns {
-        &self.job_times.missed_runs
-    }
-
-    /// The failures of jobs, without those that a start applies again.
-    pub(super) fn failures(&self) -> &Failures {
-        &self.failures
-    }
-
-    /// Where the outcomes of an operator's changes are awaited.
-    pub(super) fn operated(&self) -> &Operated {
-        &self.operated
-    }
-
-    /// Where clients wait for entries that are applied here.
-    pub(super) fn awaited(&self) -> Arc<AwaitedCommits> {
-        Arc::clone(&self.awaited)
-    }
-
     /// Runs `work` on the state between two ops. It must be short, because applying waits.
     pub(super) fn with_state<R>(&self, work: impl FnOnce(&mut State) -> R) -> R {
         work(&mut self.state.lock())
+    }
+
+    /// The status of `member` in the applied state.
+    pub(super) fn status_of(&self, member: u64) -> Option<MemberStatus> {
+        self.with_state(|state| state.queue.member(MemberId(member)))
     }
 
     /// When the next entry is needed to move time forward; `None` if no timer runs. For a timer, at
@@ -243,8 +220,7 @@ impl Replica {
     /// would be taken for repeats.
     pub(super) fn claim_incarnation(&self) -> Result<(), Incarnation> {
         let Signature { member, incarnation } = self.incarnation.signature();
-        let known = self.with_state(|state| state.queue.member(member).map(|it| it.incarnation));
-        let known = known.unwrap_or_default();
+        let known = self.status_of(member.0).map(|it| it.incarnation).unwrap_or_default();
         let is_new = self.outbox.is_open() || known < incarnation;
         if self.incarnation.is_over() || !is_new {
             return Err(known);
@@ -295,7 +271,7 @@ impl Replica {
     pub(super) async fn answer_reads(&self, connections: &[(ConnectionNumber, ReadId)]) {
         let mut connections = connections.iter();
         while connections.len() > 0 {
-            self.read_turn().await;
+            self.state.read_turn().await;
             self.with_state(|State { queue, .. }| {
                 let now = self.clock.now().max(queue.now());
                 let end = since_boot() + STEP_LIMIT;
@@ -311,11 +287,6 @@ impl Replica {
                 tokio::task::yield_now().await;
             }
         }
-    }
-
-    /// See [`SharedState::read_turn`].
-    pub(super) async fn read_turn(&self) {
-        self.state.read_turn().await;
     }
 
     /// Waits for memory before an entry with new jobs is applied, while older jobs are written to
@@ -339,15 +310,10 @@ impl Replica {
         self.state.memory()
     }
 
-    /// Sends the replies to the ops applied so far.
-    pub(super) fn send_replies(&self) {
-        self.host.send_replies();
-    }
-
     /// Notifies all that wait for applied entries: there are no more entries for now.
     pub(super) fn applied_all(&self) {
         self.applied_more.notify_waiters();
-        self.send_replies();
+        self.host.send_replies();
         self.outbox.wake();
         self.memory().tell_freed();
     }
@@ -375,7 +341,7 @@ impl Replica {
         }
         loop {
             self.give_way().await;
-            self.read_turn().await;
+            self.state.read_turn().await;
             if self.apply_and_evict(entry, &mut cost).await {
                 break;
             }
@@ -400,7 +366,7 @@ impl Replica {
 
     /// Applies an entry until the read budget is spent, or for [`STEP_LIMIT`]. Returns true if it is complete.
     fn apply_step(&self, entry: &Entry, cost: &mut EntryCost) -> bool {
-        let mut state = self.state.lock();
+        let (mut state, id) = (self.state.lock(), encoding::entry_id(&entry.log_id));
         match &entry.payload {
             Payload::Blank if planted::is(Bug::HoldsForgotten) => state.queue.forget_reservations(),
             Payload::Blank => {}
@@ -408,24 +374,19 @@ impl Replica {
                 state.membership = encoding::plain_membership(Some(&entry.log_id), membership);
             }
             Payload::Normal(command) => {
-                if !self.apply_batch(
-                    &mut state,
-                    (entry.log_id.leader_id.term, entry.log_id.index),
-                    command.batch(),
-                    cost,
-                ) {
+                if !self.apply_batch(&mut state, id, command.batch(), cost) {
                     return false;
                 }
                 self.entry_at.store(state.queue.now().0, Ordering::Release);
-                self.entry_term.store(entry.log_id.leader_id.term, Ordering::Release);
+                self.entry_term.store(id.term, Ordering::Release);
                 self.deadline.store(deadline_of(&state.queue), Ordering::Release);
             }
         }
-        state.applied = Some(encoding::entry_id(&entry.log_id));
-        self.remember_digest(entry.log_id.index, state.queue.running_digest());
-        self.applied_index.store(entry.log_id.index, Ordering::Release);
-        self.log.applied(entry.log_id.index);
-        self.log.credentials().applied(entry.log_id.index, state.queue.credentials());
+        state.applied = Some(id);
+        self.remember_digest(id.index, state.queue.running_digest());
+        self.applied_index.store(id.index, Ordering::Release);
+        self.log.applied(id.index);
+        self.log.credentials().applied(id.index, state.queue.credentials());
         true
     }
 
@@ -433,7 +394,7 @@ impl Replica {
     fn apply_batch(
         &self,
         state: &mut State,
-        (term, index): (u64, u64),
+        EntryId { term, index, .. }: EntryId,
         batch: &Batch,
         cost: &mut EntryCost,
     ) -> bool {

@@ -95,7 +95,7 @@ impl StateMachine {
         slice.ops += cost.ops;
         if slice.replied_bytes > REPLIED_BYTES_MAX {
             slice.replied_bytes = 0;
-            self.replica.send_replies();
+            self.replica.host.send_replies();
         }
     }
 }

@@ -110,6 +110,12 @@ pub enum Refusal {
     Log(String),
 }
 
+impl Refusal {
+    pub(super) fn of_log(error: impl std::fmt::Display) -> Self {
+        Self::Log(error.to_string())
+    }
+}
+
 /// The next step if nothing has answered at a new member's address. The other errors name their cause.
 fn checks_after(error: &link::DialError) -> &'static str {
     use link::DialError::{Io, Refused, RefusedAtCachedAddress, TimedOut, Unresolved};

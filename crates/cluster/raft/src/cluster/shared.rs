@@ -25,7 +25,7 @@ use beanpole_coordination::clock::LogicalClock;
 use beanpole_coordination::crowding::Crowding;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::elections::Elections;
-use beanpole_coordination::failure_detector::FailureDetector;
+use beanpole_coordination::failure_detector::{FailureDetector, Liveness};
 use beanpole_coordination::inbox::Inbox;
 use beanpole_coordination::incarnation::OwnIncarnation;
 use beanpole_coordination::leadership::Leadership;
@@ -38,14 +38,17 @@ use beanpole_coordination::timing::Timing;
 use beanpole_coordination::versions::MemberInfo;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
-use beanpole_link::{DialError, Link, LinkPool, LocalIdentity, Purpose};
+use beanpole_link::{LinkPool, LocalIdentity};
 use beanpole_protocol::admin::Setup;
-use beanpole_queue::MemberId;
 use beanpole_system::throttle::Throttle;
 
 /// The reason that a removed member gives when it exits.
 pub(crate) const REMOVED: &str = "this member was removed from its cluster. To reuse the host, empty its data \
                                   directory, and add it like a new one";
+
+/// The reason that a member with a diverged state gives when it exits.
+pub(crate) const DIVERGED: &str = "this member's state differs from that of two others, which agree: keep its data \
+                                   directory, report this, and replace the member";
 
 /// What a follower keeps between its pings to one leader.
 #[derive(Default)]
@@ -130,16 +133,6 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Opens a dedicated link to another member, which is not pooled.
-    pub(crate) async fn dial(
-        &self,
-        member: u64,
-        address: &str,
-        purpose: Purpose,
-    ) -> Result<Link, DialError> {
-        self.links.dial(member, address, purpose).await
-    }
-
     pub(crate) fn with_metrics<R>(
         &self,
         read: impl FnOnce(&openraft::RaftMetrics<TypeConfig>) -> R,
@@ -185,9 +178,18 @@ impl Cluster {
     }
 
     /// True if the locally applied state records the removal of `member`. Removal is permanent.
-    pub(crate) fn is_removed(&self, member: MemberId) -> bool {
-        self.replica
-            .with_state(|state| state.queue.member(member).is_some_and(|status| status.is_removed))
+    pub(crate) fn is_removed(&self, member: u64) -> bool {
+        self.replica.status_of(member).is_some_and(|status| status.is_removed)
+    }
+
+    /// The number of voters in the effective membership.
+    pub(super) fn voter_count(&self) -> usize {
+        self.with_metrics(|metrics| metrics.membership_config.voter_ids().count())
+    }
+
+    /// On the leader, whether `member` is alive at `tick`.
+    pub(super) fn liveness(&self, member: u64, tick: u64) -> Liveness {
+        self.failure_detector.liveness(member, &self.reachability, tick)
     }
 
     /// True if this member has a `[cluster]` table, without which it cannot have peers.
@@ -206,7 +208,7 @@ impl Cluster {
         if !self.leads() {
             return false;
         }
-        let alone = self.with_metrics(|metrics| metrics.membership_config.voter_ids().count()) == 1;
+        let alone = self.voter_count() == 1;
         let acked = leader.last_quorum_acked();
         alone || acked.is_some_and(|acked| acked.elapsed() < self.timing.election_max)
     }
@@ -226,9 +228,7 @@ impl Cluster {
             self.failed.notified().await;
         }
     }
-}
 
-impl Cluster {
     /// `None` in the first moments after a start.
     pub(super) fn setup(&self) -> Option<Setup> {
         Some(self.delegate.get()?.upgrade()?.setup())

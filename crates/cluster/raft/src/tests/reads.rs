@@ -24,9 +24,9 @@ async fn a_read_that_waits_for_an_early_op_is_not_repeated_in_a_busy_loop() {
     let payload = Payload::Normal(Command::new(Batch { now: LogicalTime(1), parts }));
     let log_id = encoding::log_id(EntryId { term: 1, member: 1, index: 1 });
     replica.apply_entry(&Entry { log_id, payload }).await;
-    let reads = Arc::new(ReadRequests::default());
-    let leader = Arc::new(|_| std::future::ready(Some(1)).boxed());
-    let serving = Arc::clone(&reads).run(leader, Arc::clone(&outbox), replica);
+    let reads = ReadRequests::default();
+    let leader = |_| std::future::ready(1).boxed();
+    let serving = reads.run(&leader, &outbox, &replica);
     outbox.push(Op::plain(CONNECTION, Turn(0), Action::Early(EarlyAction::Close)));
     outbox.sequenced(End { signature, number: OpNumber(1) });
     let asking = async {

@@ -72,15 +72,10 @@ impl Cluster {
 
     /// Asks all members for their usage. Those that are unreachable are left out.
     async fn usage(&self) -> Reply {
-        let ask = async |(member, address): (u64, String)| match ask_admin(
-            self,
-            (member, &address),
-            &Request::Usage,
-        )
-        .await?
-        {
-            Reply::Usage { members } => members.first().copied(),
-            _ => None,
+        let ask = async |(member, address): (u64, String)| {
+            let reply = ask_admin(self, (member, &address), &Request::Usage).await?;
+            let Reply::Usage { members } = reply else { return None };
+            members.first().copied()
         };
         let others = join_all(self.others().into_iter().map(ask)).await;
         Reply::Usage { members: others.into_iter().flatten().chain([self.own_usage()]).collect() }
@@ -186,7 +181,7 @@ impl Cluster {
             }
             _ => {
                 self.require_floor()?;
-                let dialled = self.dial(leader, &address, Purpose::Control).await;
+                let dialled = self.links.dial(leader, &address, Purpose::Control).await;
                 let link = dialled.map_err(|_| Refusal::LeaderSilent(leader))?;
                 Caller::new(link).call(kind::ADMIN, &body, REQUEST_LIMIT).await.ok()
             }

@@ -1,14 +1,13 @@
 //! Creates the checkpoint for a backup. The backup tool copies the files itself.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
-use crate::reads::confirmed;
 use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::early::Scope;
 use beanpole_datadir::DataFile;
 use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
@@ -25,10 +24,7 @@ const UNREPLAYED: &str = "it has had no quorum since it started, so it has not r
 impl Cluster {
     /// Triggers a checkpoint that includes every change acknowledged before the request, and waits
     /// until it is written and its files are verified.
-    pub(super) async fn checkpoint(
-        self: &Arc<Self>,
-        request: CheckpointRequest,
-    ) -> Result<Reply, Refusal> {
+    pub(super) async fn checkpoint(&self, request: CheckpointRequest) -> Result<Reply, Refusal> {
         let (needed, is_confirmed) = match request.needed {
             Some(needed) => (needed, true),
             None => {
@@ -96,8 +92,8 @@ impl Cluster {
 
     /// The index that covers every acknowledged change, and whether a quorum confirmed it. Without
     /// a quorum, `is_stale` permits the local applied index instead.
-    async fn needed_index(self: &Arc<Self>, is_stale: bool) -> Result<(u64, bool), Refusal> {
-        match timeout(LEADER_TIMEOUT, confirmed(&self.read_index())).await {
+    async fn needed_index(&self, is_stale: bool) -> Result<(u64, bool), Refusal> {
+        match timeout(LEADER_TIMEOUT, self.read_index(Scope::NOTHING)).await {
             Ok(index) => Ok((index, true)),
             Err(_) if !self.replica.is_open() => Err(Refusal::Request(UNREPLAYED.to_owned())),
             Err(_) if is_stale => Ok((self.replica.applied_index(), false)),

@@ -106,7 +106,7 @@ impl Cluster {
         let body = beanpole_json::encode_request(&Request::Findings).ok()?;
         // Use a dedicated link, so that pings and reads do not queue behind this request.
         let dialled =
-            tokio::time::timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Control));
+            tokio::time::timeout(DIAL_TIMEOUT, self.links.dial(member, address, Purpose::Control));
         let mut caller = Caller::new(dialled.await.ok()?.ok()?);
         match caller.call(kind::ADMIN, &body, ANSWER_TIMEOUT).await {
             Ok(answer) => match beanpole_json::decode_reply(&answer.body) {

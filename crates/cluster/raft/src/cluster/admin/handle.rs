@@ -16,7 +16,6 @@ use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_frame;
-use crate::reads::confirmed;
 use crate::tube_times::TubeTimes;
 use crate::types::leading;
 use beanpole_coordination::early::Scope;
@@ -26,8 +25,7 @@ use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{ClusterStatus, Findings, LimitsStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
-    Level, LogicalTime, MemberId, MissedRun, OperatorAction, OperatorOutcome, Part, Peer,
-    Precondition, Queue,
+    Level, LogicalTime, MissedRun, OperatorAction, OperatorOutcome, Part, Peer, Precondition, Queue,
 };
 
 /// The pause between two reads of the log, in which the member does its other work.
@@ -101,12 +99,12 @@ impl Administration {
     /// Calls `read` with the times of jobs by tube. Clients are blocked meanwhile, and it must not call
     /// [`Self::read`].
     pub fn tube_times<R>(&self, read: impl FnOnce(&TubeTimes) -> R) -> R {
-        read(&self.cluster.replica.tube_times().lock())
+        read(&self.cluster.replica.job_times.by_tube.lock())
     }
 
     /// How many scheduled runs of a tube have put no job for this cause, since this member began to serve.
     pub fn missed_runs(&self, tube: &TubeName, cause: MissedRun) -> u64 {
-        self.cluster.replica.missed_runs().count(tube, cause)
+        self.cluster.replica.job_times.missed_runs.count(tube, cause)
     }
 
     /// The Raft term in which this member leads, if it does.
@@ -123,7 +121,7 @@ impl Administration {
     pub fn view(&self) -> ClusterView {
         let cluster = &self.cluster;
         let member = |id, socket: Option<SocketAddr>| {
-            let status = cluster.replica.with_state(|state| state.queue.member(MemberId(id)));
+            let status = cluster.replica.status_of(id);
             let is_up = status.is_some_and(|status| status.is_heard && !status.is_over);
             MemberView { id, is_up, ip: socket.map(|socket| socket.ip()) }
         };
@@ -143,9 +141,7 @@ impl Administration {
     /// A read barrier that fails unless all acknowledged changes are applied here.
     pub async fn require_current(&self) -> Result<(), Refusal> {
         let cluster = &self.cluster;
-        let current =
-            async { cluster.replica.applied_to(confirmed(&cluster.read_index()).await).await };
-        if timeout(BARRIER_LIMIT, current).await.is_ok() {
+        if timeout(BARRIER_LIMIT, cluster.apply_committed()).await.is_ok() {
             return Ok(());
         }
         Err(match (cluster.leads(), cluster.leadership.has_leader()) {
@@ -178,7 +174,7 @@ impl Administration {
     /// Like [`Self::read`], for a caller that may read cold jobs. It waits until the queue's read budget allows that,
     /// and `read` must return when [that is spent](Queue::is_read_budget_spent).
     pub async fn read_jobs<R>(&self, read: impl FnOnce(&Queue, LogicalTime) -> R) -> R {
-        self.cluster.replica.read_turn().await;
+        self.cluster.store.state.read_turn().await;
         self.read(read)
     }
 
@@ -259,7 +255,7 @@ impl Administration {
 
     /// Whether the removal of `member` is applied here.
     pub fn is_removed(&self, member: u64) -> bool {
-        self.cluster.is_removed(MemberId(member))
+        self.cluster.is_removed(member)
     }
 
     /// Ends this member as if it had been removed.
@@ -312,9 +308,7 @@ impl Administration {
             return Err(Refusal::Moved);
         }
         if !planted::is(Bug::DeposedSelects) {
-            let current =
-                async { cluster.replica.applied_to(confirmed(&cluster.read_index()).await).await };
-            timeout(LEADER_TIMEOUT, current).await.map_err(|_| Refusal::Moved)?;
+            timeout(LEADER_TIMEOUT, cluster.apply_committed()).await.map_err(|_| Refusal::Moved)?;
         }
         Ok(())
     }
@@ -328,7 +322,7 @@ impl Administration {
         precondition: Option<&Precondition>,
     ) -> Result<OperatorOutcome, Refusal> {
         let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
-        let (number, mut outcome) = self.cluster.replica.operated().expect();
+        let (number, mut outcome) = self.cluster.replica.operated.expect();
         let mut part = Part::Operator { number, action: action.clone() };
         if let Some(precondition) = precondition.cloned().map(Box::new) {
             part = match operator.is_some() {

@@ -3,28 +3,17 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
+use beanpole_protocol::admin::LimitsMemory;
 use beanpole_queue::{KEYS_BYTES_MAX, Limits, LimitsChange, Part, table_bytes_max};
 use beanpole_system::memory::{Memory, tables_advice};
 
-/// How the limits compare with this member's memory budget. All fields are in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LimitsFit {
-    /// The memory needed if every limit is reached.
-    pub bytes_max: u64,
-    /// The largest `bytes_max` that still leaves enough memory for jobs.
-    pub room: u64,
-    /// The memory budget (`--memory`) into which `bytes_max` would fit.
-    pub enough: u64,
-}
-
-impl LimitsFit {
-    fn new(limits: Limits, memory: &Memory) -> Self {
-        let bytes_max = table_bytes_max(&limits);
-        // Idempotency keys are not covered by the limits, and have a fixed bound of their own.
-        let enough = Memory::budget_for_tables(bytes_max + KEYS_BYTES_MAX, memory.has_cold());
-        let room = memory.tables_limit().saturating_sub(KEYS_BYTES_MAX);
-        Self { bytes_max, room, enough }
-    }
+/// How `limits` compare with this member's memory budget.
+pub(super) fn memory_for(limits: Limits, memory: &Memory) -> LimitsMemory {
+    let bytes_max = table_bytes_max(&limits);
+    // Idempotency keys are not covered by the limits, and have a fixed bound of their own.
+    let enough = Memory::budget_for_tables(bytes_max + KEYS_BYTES_MAX, memory.has_cold());
+    let room = memory.tables_limit().saturating_sub(KEYS_BYTES_MAX);
+    LimitsMemory { bytes_max, room, enough }
 }
 
 impl Cluster {
@@ -49,15 +38,12 @@ impl Cluster {
         Ok(())
     }
 
-    pub(super) fn limits_fit(&self) -> LimitsFit {
-        LimitsFit::new(self.limits().0, self.replica.memory())
-    }
-
     /// Logs a warning if an operator has set limits that do not fit into the memory of this member. The
     /// defaults are the same for every budget, so they are no sign of a mistake.
     pub(crate) fn warn_of_limits(&self) {
-        let LimitsFit { bytes_max, room, enough } = self.limits_fit();
-        if bytes_max > room && self.limits().0 != Limits::default() {
+        let (limits, _) = self.limits();
+        let LimitsMemory { bytes_max, room, enough } = memory_for(limits, self.replica.memory());
+        if bytes_max > room && limits != Limits::default() {
             tracing::warn!(
                 target: "beanpole",
                 bytes_max,
@@ -80,8 +66,8 @@ mod tests {
         let all =
             |limit| Limits { tubes: limit, watches: limit, reserved_jobs: limit, sessions: limit };
         for memory in [Memory::new(192 << 20, true), Memory::new(192 << 20, false)] {
-            let largest = LimitsFit::new(all(LIMIT_MAX), &memory);
-            assert_eq!(LimitsFit::new(all(u64::MAX), &memory), largest);
+            let largest = memory_for(all(LIMIT_MAX), &memory);
+            assert_eq!(memory_for(all(u64::MAX), &memory), largest);
             assert!(largest.enough > largest.bytes_max, "{largest:?}");
         }
         let change = |limit| LimitsChange { reserved_jobs: Some(limit), ..Default::default() };
@@ -91,9 +77,9 @@ mod tests {
 
     #[test]
     fn the_default_limits_do_not_fit_a_small_budget() {
-        let small = LimitsFit::new(Limits::default(), &Memory::new(192 << 20, true));
+        let small = memory_for(Limits::default(), &Memory::new(192 << 20, true));
         assert!(small.bytes_max > small.room, "{small:?}");
-        let enough = LimitsFit::new(Limits::default(), &Memory::new(small.enough, true));
+        let enough = memory_for(Limits::default(), &Memory::new(small.enough, true));
         assert!(enough.bytes_max <= enough.room, "{enough:?}");
         let percent = small.room / (small.bytes_max / 100);
         let part = |count| count / 100 * percent;
@@ -104,7 +90,7 @@ mod tests {
             reserved_jobs: part(reserved_jobs),
             sessions: part(sessions),
         };
-        let fewer = LimitsFit::new(fewer, &Memory::new(192 << 20, true));
+        let fewer = memory_for(fewer, &Memory::new(192 << 20, true));
         assert!(fewer.bytes_max <= fewer.room, "{fewer:?}");
     }
 }

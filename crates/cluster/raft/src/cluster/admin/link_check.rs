@@ -55,7 +55,8 @@ impl Cluster {
 
     /// Opens a test link, with a short timeout because an operator is waiting.
     pub(super) async fn dial_briefly(&self, member: u64, address: &str) -> Result<Link, DialError> {
-        let dialled = timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Heartbeat)).await;
+        let dialled =
+            timeout(DIAL_TIMEOUT, self.links.dial(member, address, Purpose::Heartbeat)).await;
         dialled.unwrap_or(Err(DialError::TimedOut))
     }
 

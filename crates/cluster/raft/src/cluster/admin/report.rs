@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::limits::LimitsFit;
+use super::limits::memory_for;
 use crate::cluster::Cluster;
 use crate::failures::FailureFigures;
 use beanpole_coordination::failure_detector::Liveness;
@@ -13,8 +13,8 @@ use beanpole_datadir::{CheckpointMade, Start};
 use beanpole_coordination::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
-    LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY,
-    PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
+    LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY, PHASE_REPLAYING,
+    PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
 use beanpole_queue::{Counters, Level, Limits};
 use beanpole_system::clock::since_boot;
@@ -50,11 +50,10 @@ pub struct MemberFigures {
 
 impl Cluster {
     pub(super) fn figures(&self) -> MemberFigures {
-        let [jobs_waited, jobs_held] = self.replica.job_times();
         MemberFigures {
-            jobs_waited,
-            jobs_held,
-            job_failures: self.replica.failures().figures(),
+            jobs_waited: self.replica.job_times.waited.figures(),
+            jobs_held: self.replica.job_times.held.figures(),
+            job_failures: self.replica.failures.figures(),
             counters: self.replica.with_state(|state| state.queue.counters()),
             limits: self.limits_status(),
             status: self.own_status(),
@@ -75,7 +74,7 @@ impl Cluster {
                 false => Contact::Unknown,
             };
         }
-        match self.failure_detector.liveness(member, &self.reachability, self.lease.tick()) {
+        match self.liveness(member, self.lease.tick()) {
             Liveness::Alive => Contact::Heard,
             Liveness::Silent => Contact::Silent,
             Liveness::Dead => Contact::Dead,
@@ -181,14 +180,13 @@ impl Cluster {
 
     pub(super) fn limits_status(&self) -> LimitsStatus {
         let (limits, used) = self.limits();
-        let LimitsFit { bytes_max, room, enough } = self.limits_fit();
         let status = |of: fn(&Limits) -> u64| LimitStatus { limit: of(&limits), used: of(&used) };
         LimitsStatus {
             tubes: status(|it| it.tubes),
             watches: status(|it| it.watches),
             held: status(|it| it.reserved_jobs),
             sessions: status(|it| it.sessions),
-            memory: LimitsMemory { bytes_max, room, enough },
+            memory: memory_for(limits, self.replica.memory()),
         }
     }
 

@@ -15,7 +15,8 @@ impl Cluster {
         if let Some(address) = self.address_of(peer.member).filter(|_| is_contested) {
             // No response proves nothing, as the original may be frozen. Drop the link; the peer
             // will retry.
-            let registered = self.dial(peer.member, &address, Purpose::Heartbeat).await.ok()?;
+            let registered =
+                self.links.dial(peer.member, &address, Purpose::Heartbeat).await.ok()?;
             if registered.process() != peer.process {
                 let reject = |frame| std::future::ready(self.reject_clone(peer, &frame));
                 link::serve(link, reject).await.ok();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::reads::confirmed;
 use beanpole_queue::Incarnation;
 use beanpole_system::chain::Chain;
 use beanpole_system::task;
@@ -16,9 +15,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Catches up with the log and claims an incarnation, and does so again whenever that ends. Runs
 /// until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let read_index = cluster.read_index();
     loop {
-        cluster.replica.applied_to(confirmed(&read_index).await).await;
+        cluster.apply_committed().await;
         if let Err(known) = cluster.replica.claim_incarnation() {
             begin(&cluster, known).await;
         }

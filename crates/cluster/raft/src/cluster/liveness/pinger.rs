@@ -14,14 +14,15 @@ use openraft::raft::TransferLeaderRequest;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
+use crate::cluster::rpc::forwarder::ContactError;
 use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, Renewal, kind};
 use crate::cluster::rpc::queries::ask;
-use crate::cluster::shared::{Pinging, REMOVED};
+use crate::cluster::shared::{DIVERGED, Pinging, REMOVED};
 use crate::roles::Roles;
 use crate::types::Vote;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::lease::{LeaseState, TICK};
-use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
+use beanpole_link::{LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_system::clock::since_boot;
 use beanpole_system::periodic;
 
@@ -90,7 +91,7 @@ pub(in crate::cluster) async fn notice_removal(cluster: Arc<Cluster>) {
 /// True if another member says that this one was removed.
 async fn is_removed(cluster: &Cluster) -> bool {
     let asked = cluster.others().into_iter().map(|(member, address)| async move {
-        let answer = ask(cluster, (member, &address), kind::REMOVED).await?;
+        let answer = ask(cluster, (member, &address), kind::REMOVED, Vec::new()).await?;
         messages::read::<RemovedMessage>(&answer).ok()
     });
     let answers = futures_util::future::join_all(asked).await;
@@ -116,28 +117,6 @@ impl Cluster {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum ContactError {
-    #[error(transparent)]
-    Dial(#[from] DialError),
-    #[error(transparent)]
-    Link(#[from] LinkError),
-    #[error("invalid response")]
-    Malformed,
-}
-
-impl ContactError {
-    /// True if the peer's kernel closed or refused the connection, which indicates that the process
-    /// is gone.
-    fn is_end_of_process(&self) -> bool {
-        self.is_refusal() || matches!(self, Self::Link(LinkError::Closed))
-    }
-
-    fn is_refusal(&self) -> bool {
-        matches!(self, Self::Dial(error) if error.is_refusal())
-    }
-}
-
 /// Pings one leader until the link fails. Pings are pipelined, so that their rate does not depend
 /// on the round-trip time.
 async fn ping_leader(
@@ -145,7 +124,8 @@ async fn ping_leader(
     (leader, address): (u64, &str),
     term: u64,
 ) -> Result<(), ContactError> {
-    let (mut reader, mut writer) = cluster.dial(leader, address, Purpose::Control).await?.split();
+    let (mut reader, mut writer) =
+        cluster.links.dial(leader, address, Purpose::Control).await?.split();
     writer.feed(kind::HELLO, 0, &messages::bytes(&cluster.info));
     writer.flush().await?;
     let silence_max = cluster.timing.silence_max();
@@ -206,10 +186,7 @@ fn take_pong(cluster: &Cluster, pong: &Pong, term: u64) {
         cluster.pinging.lock().iter().for_each(|pinging| pinging.renew(cluster, pong.sent));
     }
     if pong.differs {
-        cluster.fail(
-            "this member's state differs from that of two others, which agree: keep its data \
-             directory, report this, and replace the member",
-        );
+        cluster.fail(DIVERGED);
     }
 }
 

@@ -72,7 +72,7 @@ async fn keep_probing(cluster: &Cluster, (member, address): (u64, &str)) {
             periodic::next(INTERVAL).await;
         }
         // The pool counts and logs a failure.
-        drop(cluster.dial(member, address, Purpose::Heartbeat).await);
+        drop(cluster.links.dial(member, address, Purpose::Heartbeat).await);
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, SpaceAnswer, SpaceReport, kind};
-use crate::cluster::rpc::queries::ask_with;
+use crate::cluster::rpc::queries::ask;
 use beanpole_coordination::quorum_space::REPORT_LIFE;
 use beanpole_system::clock::since_boot;
 use beanpole_system::periodic;
@@ -32,9 +32,8 @@ pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
             periodic::next(CHECK_INTERVAL).await;
             continue;
         };
-        let answer =
-            ask_with(cluster, other, kind::SPACE, messages::bytes(&SpaceReport { left_bytes }))
-                .await;
+        let report = messages::bytes(&SpaceReport { left_bytes });
+        let answer = ask(cluster, other, kind::SPACE, report).await;
         if let Some(Ok(SpaceAnswer { has_refused: true })) = answer.as_deref().map(messages::read) {
             gauges.note_refusal();
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
-use crate::cluster::shared::REMOVED;
+use crate::cluster::shared::{DIVERGED, REMOVED};
 use crate::types::leading;
 use beanpole_coordination::disk_health::{DiskHealth, DiskWatch};
 use beanpole_coordination::failure_detector::{Liveness, Verdict};
@@ -61,12 +61,10 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
 /// Revalidates a suspect lease: waits until everything committed is applied, and then releases the
 /// held replies. Runs until cancelled.
 pub(in crate::cluster) async fn catch_up(cluster: Arc<Cluster>) {
-    let read_index = cluster.read_index();
     loop {
         cluster.want_catch_up.notified().await;
         let asked = cluster.lease.tick();
-        let index = crate::reads::confirmed(&read_index).await;
-        cluster.replica.applied_to(index).await;
+        cluster.apply_committed().await;
         cluster.lease.caught_up(asked);
         cluster.host.lease_changed();
     }
@@ -204,7 +202,7 @@ impl Ticker {
 
     async fn follow(&self, cluster: &Cluster) -> u64 {
         let tick = self.tick;
-        if cluster.is_removed(cluster.incarnation.member()) {
+        if cluster.is_removed(cluster.member()) {
             cluster.fail(REMOVED);
         }
         let (term, leader, votes) = cluster.with_metrics(|metrics| {
@@ -241,10 +239,7 @@ impl Ticker {
         }
         if cluster.failure_detector.agreeing_against(&differing, own) >= cluster.agreement_needed()
         {
-            cluster.fail(
-                "this member's state differs from that of two others, which agree: keep its data \
-                 directory, report this, and replace the member",
-            );
+            cluster.fail(DIVERGED);
         }
     }
 }
@@ -266,12 +261,11 @@ impl Cluster {
     /// True if all other members are linked to this leader, and have pinged it since the last beat.
     fn is_pinged_by_all(&self, tick: u64) -> bool {
         let since = tick.saturating_sub(ticks(self.timing.beat_overdue()));
-        let detector = &self.failure_detector;
         self.with_metrics(|metrics| {
             let members = metrics.membership_config.nodes().map(|(member, _)| *member);
             members.filter(|member| *member != self.member()).all(|member| {
-                detector.was_heard_since(member, since)
-                    && detector.liveness(member, &self.reachability, tick) == Liveness::Alive
+                self.failure_detector.was_heard_since(member, since)
+                    && self.liveness(member, tick) == Liveness::Alive
             })
         })
     }
@@ -309,23 +303,15 @@ impl Cluster {
         // needed.
         self.failure_detector.heard(self.member(), Incarnation::default(), tick);
         self.replica.with_state(|state| {
+            let detector = &self.failure_detector;
             let record = |member: MemberId| {
-                let liveness = match member.0 == self.member() {
-                    true => Liveness::Alive,
-                    false => self.failure_detector.liveness(member.0, &self.reachability, tick),
-                };
-                self.failure_detector.missing_record(
-                    member,
-                    &state.queue,
-                    liveness,
-                    &members_now,
-                    tick,
-                )
+                let is_own = member.0 == self.member();
+                let liveness = if is_own { Liveness::Alive } else { self.liveness(member.0, tick) };
+                detector.missing_record(member, &state.queue, liveness, &members_now, tick)
             };
             let on_clients = |member: MemberId| {
                 let is_due = is_check && members_now.contains(&member.0);
-                is_due
-                    .then(|| self.failure_detector.record_on_clients(member, &state.queue, tick))?
+                is_due.then(|| detector.record_on_clients(member, &state.queue, tick))?
             };
             state.queue.members().filter_map(|it| record(it).or_else(|| on_clients(it))).collect()
         })
@@ -334,9 +320,7 @@ impl Cluster {
     /// The live voter with the highest match index, other than this member, and that index.
     pub(in crate::cluster) fn furthest_follower(&self) -> Option<(u64, u64)> {
         let tick = self.lease.tick();
-        let is_heard = |member: u64| {
-            self.failure_detector.liveness(member, &self.reachability, tick) == Liveness::Alive
-        };
+        let is_heard = |member| self.liveness(member, tick) == Liveness::Alive;
         self.with_metrics(|metrics| {
             let replication = metrics.replication.as_ref()?;
             let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
@@ -353,9 +337,8 @@ impl Cluster {
     /// one that peers connect to.
     fn update_certificate_host(&self) {
         let Some(tls) = self.identity.encryption.offered() else { return };
-        let node = self.with_metrics(|it| it.membership_config.get_node(&self.member()).cloned());
-        if let Some(node) = node.filter(|node| !node.addr.is_empty()) {
-            tls.set_member_address(&node.addr);
+        if let Some(address) = self.address_of(self.member()).filter(|it| !it.is_empty()) {
+            tls.set_member_address(&address);
         }
     }
 
@@ -382,8 +365,7 @@ impl Cluster {
     /// How many members must agree on a digest before one that differs counts as diverged: a
     /// majority, and at least two.
     fn agreement_needed(&self) -> usize {
-        let voters = self.with_metrics(|metrics| metrics.membership_config.voter_ids().count());
-        (voters / 2 + 1).max(2)
+        (self.voter_count() / 2 + 1).max(2)
     }
 
     /// True if the digest of `member` differs from this leader's, and enough others agree with the
@@ -395,9 +377,7 @@ impl Cluster {
             return false;
         };
         let tick = self.lease.tick();
-        let is_heard = |other: u64| {
-            self.failure_detector.liveness(other, &self.reachability, tick) == Liveness::Alive
-        };
+        let is_heard = |other| self.liveness(other, tick) == Liveness::Alive;
         let verdicts = self.failure_detector.verdicts(own);
         let confirms = |it: &&Verdict| it.agrees && it.index >= odd.index && is_heard(it.member);
         1 + verdicts.iter().filter(confirms).count() >= self.agreement_needed()

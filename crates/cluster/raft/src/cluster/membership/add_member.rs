@@ -43,7 +43,7 @@ impl Cluster {
                     });
                 }
             };
-        if self.is_removed(MemberId(member)) {
+        if self.is_removed(member) {
             return Err(Refusal::WasRemoved { address, member });
         }
         if !self.is_member(member) {
@@ -70,10 +70,8 @@ impl Cluster {
     /// Commits a new member id. The caller holds the lock for membership changes.
     pub(in crate::cluster) async fn enrol(&self) -> Result<MemberId, Refusal> {
         let member = self.next_member();
-        self.propose_until(Part::Enrol { member }, "assigning the member id", || {
-            self.replica.with_state(|state| state.queue.member(member).is_some())
-        })
-        .await?;
+        let is_known = || self.is_known(member.0);
+        self.propose_until(Part::Enrol { member }, "assigning the member id", is_known).await?;
         Ok(member)
     }
 
@@ -81,8 +79,7 @@ impl Cluster {
     /// member loses leadership.
     pub(super) async fn catch_up(&self, member: u64, address: &str) -> Result<(), Refusal> {
         let is_hopeless = || {
-            let liveness =
-                self.failure_detector.liveness(member, &self.reachability, self.lease.tick());
+            let liveness = self.liveness(member, self.lease.tick());
             liveness == Liveness::Dead || !self.is_member(member) || !self.leads()
         };
         match becomes(|| self.is_fit_to_vote(member), CATCH_UP_TIMEOUT, is_hopeless).await {

@@ -5,7 +5,6 @@
 //! refuses it. Without such a quorum the leader hands over, so that one member that was upgraded too early does not stop
 //! an old cluster.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -25,7 +24,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Cluster {
     /// On a new leader, whether the floor is active, or may be proposed.
-    pub(crate) async fn may_use_floor(self: Arc<Self>) -> bool {
+    pub(crate) async fn may_use_floor(&self) -> bool {
         if self.level() >= Level::FLOOR {
             return true;
         }

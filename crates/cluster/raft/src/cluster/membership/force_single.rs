@@ -150,7 +150,8 @@ impl Cluster {
         reached("last of two voters continued");
         tracing::warn!(target: "beanpole", lost, "this member continues as the only voter, with all committed writes");
         let request = self.sole_voter_entry(lost).await?;
-        self.raft.append_entries(request).await.map_err(refused)?.map_err(refused)?;
+        let answer = self.raft.append_entries(request).await.map_err(Refusal::of_log)?;
+        answer.map_err(Refusal::of_log)?;
         match until(CHANGE_TIMEOUT, || self.leads_a_majority()).await {
             true => self.wait_until_removed(&[lost].into()).await,
             false => Err(Refusal::TimedOut("electing this member as the only voter")),
@@ -170,14 +171,14 @@ impl Cluster {
         &self,
         lost: u64,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Refusal> {
-        let last = self.log.clone().get_log_state().await.map_err(refused)?.last_log_id;
+        let last = self.log.clone().get_log_state().await.map_err(Refusal::of_log)?.last_log_id;
         let (term, nodes): (u64, BTreeMap<u64, BasicNode>) = self.with_metrics(|metrics| {
             let nodes = metrics.membership_config.nodes().filter(|(member, _)| **member != lost);
             let nodes = nodes.map(|(member, node)| (*member, node.clone()));
             (metrics.current_term + 1, nodes.collect())
         });
         let voters = vec![Members::from([self.member()])];
-        let membership = Membership::new(voters, nodes).map_err(refused)?;
+        let membership = Membership::new(voters, nodes).map_err(Refusal::of_log)?;
         let index = last.map_or(0, |last| last.index + 1);
         let log_id = encoding::log_id(EntryId { term, member: NOBODY, index });
         Ok(AppendEntriesRequest {
@@ -187,8 +188,4 @@ impl Cluster {
             leader_commit: None,
         })
     }
-}
-
-fn refused(error: impl std::fmt::Display) -> Refusal {
-    Refusal::Log(error.to_string())
 }

@@ -226,7 +226,7 @@ impl Cluster {
     /// older release reports its directory as marked at its own newest level.
     async fn end_downgrade_window(&self) -> Result<(), Refusal> {
         self.require_all_upgraded()?;
-        self.mark_directory(Level::NEWEST).await.map_err(|error| Refusal::Log(error.to_string()))
+        self.mark_directory(Level::NEWEST).await.map_err(Refusal::of_log)
     }
 
     /// On the leader, refuses unless the newest level is active, or each other member is reachable and supports it.
@@ -330,7 +330,7 @@ impl Cluster {
 
     /// Runs both phases: every member marks its directory, and then the level is proposed.
     async fn raise_level(&self, level: Level) -> Result<(), Refusal> {
-        self.mark_directory(level).await.map_err(|error| Refusal::Log(error.to_string()))?;
+        self.mark_directory(level).await.map_err(Refusal::of_log)?;
         let others = self.all_others();
         let message = messages::bytes(&LevelMessage { level });
         let marked = others.iter().map(|(member, address)| {

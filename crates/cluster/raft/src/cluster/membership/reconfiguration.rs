@@ -17,7 +17,7 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::types::{Payload, TypeConfig, leading};
 use beanpole_coordination::lease::ticks;
 use beanpole_coordination::roster::{Change, Members, Roster, Step};
-use beanpole_queue::{MemberId, Part};
+use beanpole_queue::Part;
 use beanpole_system::simulated::reached;
 
 /// The timeout for committing one entry, or for a leadership transfer.
@@ -172,7 +172,7 @@ impl Cluster {
         let written = async {
             // A single server may defer fsyncs. Complete them before there is another member to
             // replicate to.
-            self.log.sync_all().await.map_err(|error| Refusal::Log(error.to_string()))?;
+            self.log.sync_all().await.map_err(Refusal::of_log)?;
             loop {
                 match self.try_write(&change).await {
                     Ok(()) => return Ok(()),
@@ -180,7 +180,7 @@ impl Cluster {
                     Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
                         return Err(Refusal::Moved);
                     }
-                    Err(error) => return Err(Refusal::Log(error.to_string())),
+                    Err(error) => return Err(Refusal::of_log(error)),
                 }
             }
         };
@@ -237,10 +237,8 @@ impl Cluster {
     /// Waits until the applied state records the removal of the members in `gone`.
     pub(super) async fn wait_until_removed(&self, gone: &Members) -> Result<(), Refusal> {
         let is_out = |member: &u64| {
-            let is_over = self.replica.with_state(|state| {
-                let status = state.queue.member(MemberId(*member));
-                status.is_none_or(|status| status.is_removed || status.incarnation.0 == 0)
-            });
+            let status = self.replica.status_of(*member);
+            let is_over = status.is_none_or(|it| it.is_removed || it.incarnation.0 == 0);
             is_over && !self.is_member(*member)
         };
         match until(CHANGE_TIMEOUT, || gone.iter().all(is_out)).await {
@@ -278,11 +276,7 @@ impl Cluster {
             }
         };
         let before = leading(&self.raft);
-        self.raft
-            .trigger()
-            .transfer_leader(to)
-            .await
-            .map_err(|fatal| Refusal::Log(fatal.to_string()))?;
+        self.raft.trigger().transfer_leader(to).await.map_err(Refusal::of_log)?;
         // If the target does not take over, this member campaigns too.
         let is_reelected = || leading(&self.raft) > before;
         let led = until(CHANGE_TIMEOUT, || self.other_leader().is_some() || is_reelected()).await;
@@ -367,8 +361,8 @@ impl Cluster {
     }
 
     /// True if `member` is a current or former member.
-    fn is_known(&self, member: u64) -> bool {
-        self.replica.with_state(|state| state.queue.member(MemberId(member)).is_some())
+    pub(super) fn is_known(&self, member: u64) -> bool {
+        self.replica.status_of(member).is_some()
     }
 
     pub(in crate::cluster) fn is_member(&self, member: u64) -> bool {

@@ -14,7 +14,7 @@ use crate::cluster::rpc::messages::{RepairAnswer, RepairRequest};
 use beanpole_datadir::Damage;
 use beanpole_datadir::repair::{BodyPlace, CopyError, Standing};
 use beanpole_protocol::admin::{JobChange, JobChangeRequest, JobSelection, PAGE_MAX, Request};
-use beanpole_queue::{JobId, JobStateName, MemberId};
+use beanpole_queue::{JobId, JobStateName};
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::since_boot;
 use beanpole_system::simulated::reached;
@@ -163,7 +163,7 @@ impl Round<'_> {
         let (cluster, mut missing) = (self.cluster, Standing::Lost);
         let mut peers = cluster.others();
         // Clients wait, and the dial of a member that is away takes seconds.
-        let status = |id| cluster.replica.with_state(|state| state.queue.member(MemberId(id)));
+        let status = |id| cluster.replica.status_of(id);
         peers.sort_by_key(|(id, _)| !status(*id).is_some_and(|it| it.is_heard && !it.is_over));
         for (member, address) in peers {
             let link = match self.links.remove(&member) {

@@ -13,7 +13,7 @@ use beanpole_coordination::lease::ticks;
 use beanpole_datadir::repair::Offer;
 use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{DataFile, Remedy};
-use beanpole_queue::{JobId, MemberId};
+use beanpole_queue::JobId;
 use beanpole_system::chain::Chain;
 use beanpole_system::offload;
 use beanpole_wal::background::PIECE_BYTES_MAX;
@@ -37,7 +37,7 @@ impl Cluster {
         request: RepairRequest,
     ) -> RepairAnswer {
         match request {
-            _ if self.is_removed(MemberId(member)) => {
+            _ if self.is_removed(member) => {
                 RepairAnswer::Unable(format!("it says that member {member} was removed"))
             }
             RepairRequest::Health => RepairAnswer::Health {

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -53,9 +52,9 @@ pub(super) struct AppendStream<'a, S> {
     pub(super) input: S,
     pub(super) reader: LinkReader,
     pub(super) writer: LinkWriter,
-    pub(super) clock: Arc<LogicalClock>,
+    pub(super) clock: &'a LogicalClock,
     pub(super) throttle: Throttle,
-    pub(super) awaited: Arc<AwaitedCommits>,
+    pub(super) awaited: &'a AwaitedCommits,
     pub(super) rollbacks: &'a Rollbacks,
     pub(super) progress: Progress,
     /// The timer for a held commit index. It is not reset for each commit, because that would wake
@@ -141,13 +140,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                     continue;
                 }
                 Event::Answer(Ok(Some(frame))) => return Some(self.answered(&frame).await),
-                Event::Answer(Ok(None)) => return Some(self.end(failed(&LinkError::Closed))),
-                Event::Answer(Err(error)) => return Some(self.end(failed(&error))),
+                Event::Answer(Ok(None)) => return Some(self.end(failed(LinkError::Closed))),
+                Event::Answer(Err(error)) => return Some(self.end(failed(error))),
             };
             if let Some(request) = request
                 && let Err(error) = self.send(request).await
             {
-                return Some(self.end(failed(&error)));
+                return Some(self.end(failed(error)));
             }
         }
     }
@@ -157,7 +156,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         let (rollbacks, member, term) = (self.rollbacks, self.member, self.progress.term);
         let answer = match messages::read_appended(&frame.body) {
             Ok(answer) => answer,
-            Err(error) => return self.end(failed(&error)),
+            Err(error) => return self.end(failed(error)),
         };
         match &answer {
             Ok(Some(last)) => rollbacks.acknowledged(member, term, last.index),
@@ -289,16 +288,18 @@ fn concerns(entry: &Entry, member: u64) -> bool {
 pub(super) async fn rolled_back(rollbacks: &Rollbacks, member: u64) -> RPCError<TypeConfig> {
     rollbacks.set(member, true);
     tokio::time::sleep(ROLLED_BACK_PAUSE).await;
-    failed(&std::io::Error::other("the member was rolled back"))
+    failed(std::io::Error::other("the member was rolled back"))
 }
 
 /// Wraps a transport failure as an RPC error.
-pub(super) fn failed<E: std::error::Error + 'static>(error: &E) -> RPCError<TypeConfig> {
-    RPCError::Network(NetworkError::new(error))
+pub(super) fn failed(error: impl std::error::Error + 'static) -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::new(&error))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::encoding;
     use crate::types::{Command, Vote};

@@ -9,8 +9,9 @@ use crate::offload;
 use crate::roles::Roles;
 use beanpole_coordination::ends::End;
 use beanpole_coordination::incarnation::Signature;
+use beanpole_coordination::outbox::Weight;
 use beanpole_datadir::codec;
-use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
+use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
 
 /// The delay before reconnecting to the leader.
 const RETRY: Duration = Duration::from_millis(10);
@@ -19,8 +20,7 @@ const RETRY: Duration = Duration::from_millis(10);
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut roles = Roles::of(&cluster.raft);
     loop {
-        let leader = cluster.other_leader();
-        let Some((leader, address)) = leader else {
+        let Some((leader, address)) = cluster.other_leader() else {
             if roles.changed().await.is_err() {
                 return;
             }
@@ -38,17 +38,32 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
+/// Why a link to the leader has ended.
 #[derive(Debug, thiserror::Error)]
-enum ForwardError {
+pub(in crate::cluster) enum ContactError {
     #[error(transparent)]
-    Dial(#[from] link::DialError),
+    Dial(#[from] DialError),
     #[error(transparent)]
     Link(#[from] LinkError),
+    #[error("invalid response")]
+    Malformed,
+}
+
+impl ContactError {
+    /// True if the peer's kernel closed or refused the connection, which indicates that the process
+    /// is gone.
+    pub(in crate::cluster) fn is_end_of_process(&self) -> bool {
+        self.is_refusal() || matches!(self, Self::Link(LinkError::Closed))
+    }
+
+    pub(in crate::cluster) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Dial(error) if error.is_refusal())
+    }
 }
 
 /// Forwards ops to one leader until the link closes.
-async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), ForwardError> {
-    let link = cluster.dial(leader, address, Purpose::Ops).await?;
+async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), ContactError> {
+    let link = cluster.links.dial(leader, address, Purpose::Ops).await?;
     let (mut reader, mut writer) = link.split();
     let Some(mut round) = next_round(cluster, &mut reader).await? else { return Ok(()) };
     loop {
@@ -70,7 +85,7 @@ async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), Fo
 async fn send(cluster: &Cluster, writer: &mut LinkWriter, round: u64) -> Result<(), LinkError> {
     loop {
         while let Some(part) = cluster.outbox.take() {
-            let bytes = offload::body_bytes(&part);
+            let bytes = Weight::of(&part).bytes;
             let write = move |out: &mut Vec<u8>| codec::append(&part, out);
             offload::feed(writer, (kind::PART, round), bytes, write).await;
             writer.flush().await?;

@@ -53,14 +53,10 @@ pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: L
     cluster.reachability.linked(member);
     let ended = match purpose {
         Purpose::Append => serve_appends(&cluster, link).await,
-        Purpose::Heartbeat => {
-            link::serve(link, |frame| answer_vote(Arc::clone(&cluster), peer, frame)).await
-        }
+        Purpose::Heartbeat => link::serve(link, |frame| answer_vote(&cluster, peer, frame)).await,
         Purpose::Control => serve_control(&cluster, member, link).await,
         Purpose::Ops => serve_ops(&cluster, MemberId(member), link).await,
-        Purpose::Snapshot => {
-            link::serve(link, |frame| answer_snapshot(Arc::clone(&cluster), frame)).await
-        }
+        Purpose::Snapshot => link::serve(link, |frame| answer_snapshot(&cluster, frame)).await,
         Purpose::Join => Ok(()),
     };
     cluster.reachability.unlinked(member);
@@ -72,14 +68,11 @@ pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: L
 }
 
 /// Streams AppendEntries requests to openraft, and sends its responses back in order.
-async fn serve_appends(cluster: &Arc<Cluster>, link: Link) -> Result<(), LinkError> {
+async fn serve_appends(cluster: &Cluster, link: Link) -> Result<(), LinkError> {
     let (reader, mut writer) = link.split();
-    let (sender, requests) = mpsc::channel(APPENDS_MAX);
-    let reading = read_appends(Arc::clone(cluster), reader, sender);
-    let requests = futures_util::stream::unfold(requests, |mut requests| async move {
-        let request: Append = requests.recv().await?;
-        Some((request, requests))
-    });
+    let (sender, mut requests) = mpsc::channel(APPENDS_MAX);
+    let reading = read_appends(cluster, reader, sender);
+    let requests = futures_util::stream::poll_fn(move |context| requests.poll_recv(context));
     let mut answers = std::pin::pin!(cluster.raft.stream_append(requests));
     let answering = async {
         let mut last_sent = None;
@@ -118,7 +111,7 @@ where
 }
 
 async fn read_appends(
-    cluster: Arc<Cluster>,
+    cluster: &Cluster,
     mut reader: LinkReader,
     requests: mpsc::Sender<Append>,
 ) -> Result<(), LinkError> {
@@ -140,12 +133,12 @@ async fn read_appends(
     Ok(())
 }
 
-async fn answer_vote(cluster: Arc<Cluster>, peer: Peer, frame: Frame) -> (u8, Vec<u8>) {
+async fn answer_vote(cluster: &Cluster, peer: Peer, frame: Frame) -> (u8, Vec<u8>) {
     // A clone may have connected while its original was down.
     if cluster.is_superseded(peer) {
         return cluster.reject_clone(peer, &frame);
     }
-    answered(frame.kind, vote(&cluster, peer, &frame).await)
+    answered(frame.kind, vote(cluster, peer, &frame).await)
 }
 
 async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {
@@ -224,7 +217,7 @@ async fn heartbeat(cluster: &Cluster, body: &Bytes) -> Result<AppendResult<TypeC
 }
 
 /// Handles one chunk of a snapshot. All links share one receiver.
-async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
+async fn answer_snapshot(cluster: &Cluster, frame: Frame) -> (u8, Vec<u8>) {
     cluster.lease.note_snapshot();
     let mut receiver = cluster.receiver.lock().await;
     let Some(receiver) = receiver.as_mut() else {
@@ -234,7 +227,7 @@ async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
     let answer = match receiver.handle(frame.body).await {
         Response::Answer(answer) => answer,
         Response::Install(received) => {
-            install(&cluster, *received).await.unwrap_or_else(|why| snapshot::refused(&why))
+            install(cluster, *received).await.unwrap_or_else(|why| snapshot::refused(&why))
         }
     };
     (kind::SNAPSHOT, answer)
@@ -256,14 +249,11 @@ async fn install(cluster: &Cluster, received: snapshot::Received) -> Result<Vec<
 async fn serve_control(cluster: &Arc<Cluster>, member: u64, link: Link) -> Result<(), LinkError> {
     let detector = &cluster.failure_detector;
     detector.connected(member);
-    let served =
-        link::serve(link, |frame| answer_control(Arc::clone(cluster), member, frame)).await;
+    let answer =
+        |frame: Frame| async move { answered(frame.kind, control(cluster, member, &frame).await) };
+    let served = link::serve(link, answer).await;
     detector.disconnected(member);
     served
-}
-
-async fn answer_control(cluster: Arc<Cluster>, member: u64, frame: Frame) -> (u8, Vec<u8>) {
-    answered(frame.kind, control(&cluster, member, &frame).await)
 }
 
 async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<Vec<u8>, String> {
@@ -276,7 +266,7 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             let scope = messages::read(&frame.body).map_err(text)?;
             let answer =
                 cluster.own_read_index(scope).await.ok_or("this member is not the leader")?;
-            cluster.replica.awaited().note(member, answer.index);
+            cluster.replica.awaited.note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
         kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member)?)),
@@ -297,7 +287,7 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             Ok(Vec::new())
         }
         kind::REMOVED => {
-            let is_removed = cluster.is_removed(MemberId(member));
+            let is_removed = cluster.is_removed(member);
             Ok(messages::bytes(&RemovedMessage { is_removed }))
         }
         kind::GOODBYE => {
@@ -393,9 +383,7 @@ impl Cluster {
 
     /// True if the applied state has an open incarnation of `member`.
     fn is_open(&self, member: u64) -> bool {
-        self.replica.with_state(|state| {
-            state.queue.member(MemberId(member)).is_some_and(|status| !status.is_over)
-        })
+        self.replica.status_of(member).is_some_and(|status| !status.is_over)
     }
 
     /// Serves ReadIndex as the leader: returns the commit index and the logical time. `None` if
@@ -415,7 +403,7 @@ impl Cluster {
             self.outbox.wake();
         }
         // A sole voter confirms a read without a heartbeat, which its learners still need.
-        if self.leads() && self.with_metrics(|it| it.membership_config.voter_ids().count() > 1) {
+        if self.leads() && self.voter_count() > 1 {
             // The current tick is partly over. Counting it would let the periodic heartbeat come up to a tick early.
             let due = self.lease.tick() + 1 + ticks(self.timing.heartbeat);
             self.heartbeat_due.store(due, Ordering::Relaxed);
@@ -426,11 +414,8 @@ impl Cluster {
             self.replica.settled(&ends, self.timing.election_max),
         );
         // The disconnects may have been applied after the index that the quorum confirmed, even in an unfinished entry.
-        let index = confirmed
-            .ok()?
-            .read_log_id()
-            .index()
-            .max(self.replica.with_state(|state| state.begun_index()));
+        let confirmed = confirmed.ok()?.read_log_id().index();
+        let index = confirmed.max(self.replica.with_state(|state| state.begun_index()));
         Some(ReadIndexMessage { index, now: self.clock.leader_time() })
     }
 }

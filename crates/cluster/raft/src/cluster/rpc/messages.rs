@@ -21,6 +21,8 @@ use beanpole_datadir::repair::Offer;
 use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_wal::wal::EntryId;
 
+pub(in crate::cluster) use codec::bytes;
+
 /// The frame kinds. A response normally has the kind of its request.
 pub(in crate::cluster) mod kind {
     pub(crate) const APPEND: u8 = 1;
@@ -316,10 +318,6 @@ pub(in crate::cluster) enum RepairAnswer {
     RolledBack,
     /// The sender cannot read that body either, or its job is finished.
     Lacks,
-}
-
-pub(in crate::cluster) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {
-    codec::bytes(message)
 }
 
 pub(in crate::cluster) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> {

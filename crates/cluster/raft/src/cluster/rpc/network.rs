@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
+use openraft::BasicNode;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
@@ -27,8 +28,7 @@ use super::throttle::Throttle;
 use crate::cluster::Cluster;
 use crate::encoding;
 use crate::log_store::LogStore;
-use crate::types::SnapshotData;
-use crate::types::{SnapshotOf, TypeConfig, Vote};
+use crate::types::{SnapshotData, SnapshotOf, TypeConfig, Vote};
 use beanpole_coordination::awaited_commits::AwaitedCommits;
 use beanpole_coordination::clock::LogicalClock;
 use beanpole_coordination::rollbacks::Rollbacks;
@@ -51,7 +51,7 @@ pub(crate) struct Network {
     clock: Arc<LogicalClock>,
     log: LogStore,
     awaited: Arc<AwaitedCommits>,
-    rollbacks: Arc<Rollbacks>,
+    pub(crate) rollbacks: Arc<Rollbacks>,
     /// Answers the pings that heartbeats bring back. It can be made only after openraft has started.
     cluster: Arc<OnceLock<Weak<Cluster>>>,
 }
@@ -77,19 +77,14 @@ impl Network {
         log: &LogStore,
         awaited: &Arc<AwaitedCommits>,
     ) -> Self {
-        let awaited = Arc::clone(awaited);
         Self {
             links: links.clone(),
-            clock: clock.clone(),
+            clock: Arc::clone(clock),
             log: log.clone(),
-            awaited,
+            awaited: Arc::clone(awaited),
             rollbacks: Arc::default(),
             cluster: Arc::default(),
         }
-    }
-
-    pub(crate) fn rollbacks(&self) -> Arc<Rollbacks> {
-        Arc::clone(&self.rollbacks)
     }
 
     pub(crate) fn serve(&self, cluster: &Arc<Cluster>) {
@@ -100,7 +95,7 @@ impl Network {
         self.cluster.get()?.upgrade()
     }
 
-    fn client(&self, target: u64, node: &openraft::BasicNode, purpose: Purpose) -> MemberClient {
+    fn client(&self, target: u64, node: &BasicNode, purpose: Purpose) -> MemberClient {
         let address = node.addr.clone();
         MemberClient { network: self.clone(), target, address, purpose, idle: None, renewal: None }
     }
@@ -109,23 +104,15 @@ impl Network {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
-    async fn new_client(&mut self, target: u64, node: &openraft::BasicNode) -> MemberClient {
+    async fn new_client(&mut self, target: u64, node: &BasicNode) -> MemberClient {
         self.client(target, node, Purpose::Append)
     }
 
-    async fn new_heartbeat_client(
-        &mut self,
-        target: u64,
-        node: &openraft::BasicNode,
-    ) -> MemberClient {
+    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> MemberClient {
         self.client(target, node, Purpose::Heartbeat)
     }
 
-    async fn new_snapshot_client(
-        &mut self,
-        target: u64,
-        node: &openraft::BasicNode,
-    ) -> MemberClient {
+    async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> MemberClient {
         self.client(target, node, Purpose::Snapshot)
     }
 }
@@ -140,14 +127,14 @@ impl MemberClient {
     async fn call(&self, kind: u8, body: Vec<u8>, option: &RPCOption) -> Rpc<Frame> {
         // A rolled-back member must not stand for election in the moment before it exits.
         if self.network.rollbacks.contains(self.network.links.own_member()) {
-            return Err(unreachable(&io::Error::other("this member was rolled back")));
+            return Err(unreachable(io::Error::other("this member was rolled back")));
         }
         let target = (self.target, self.address.as_str());
         let asked = self.network.links.ask(target, Purpose::Heartbeat, kind, body);
         let answer = tokio::time::timeout(option.hard_ttl(), asked).await;
-        let answer = answer.map_err(|elapsed| unreachable(&elapsed))?;
+        let answer = answer.map_err(unreachable)?;
         let answer = answer.filter(|answer| answer.kind != kind::REFUSED);
-        answer.ok_or_else(|| unreachable(&io::Error::from(io::ErrorKind::NotConnected)))
+        answer.ok_or_else(|| unreachable(io::Error::from(io::ErrorKind::NotConnected)))
     }
 
     /// Sends a heartbeat that is encoded as `append`, and answers the ping that comes back with it.
@@ -156,15 +143,13 @@ impl MemberClient {
         append: Vec<u8>,
         option: &RPCOption,
     ) -> Rpc<AppendResult<TypeConfig>> {
-        let read =
-            |appended: &[u8]| messages::read_appended(appended).map_err(|error| failed(&error));
+        let read = |appended: &[u8]| messages::read_appended(appended).map_err(failed);
         if self.network.cluster().is_none_or(|it| it.level() < Level::CARRIED_PINGS) {
             return read(&self.call(kind::APPEND, append, option).await?.body);
         }
         let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
         let frame = self.call(kind::HEARTBEAT, body, option).await?;
-        let answer: HeartbeatAnswer =
-            messages::read(&frame.body).map_err(|error| failed(&error))?;
+        let answer: HeartbeatAnswer = messages::read(&frame.body).map_err(failed)?;
         if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
             let pong = cluster.answer_ping(self.target, &ping);
             let has_no_news = pong.leads && !pong.differs && !pong.removed;
@@ -215,24 +200,22 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         Box::pin(async move {
             let (reader, writer) = match self.idle.take() {
                 Some(halves) => halves,
-                None => self.dial(Purpose::Append).await.map_err(|it| unreachable(&it))?.split(),
+                None => self.dial(Purpose::Append).await.map_err(unreachable)?.split(),
             };
             let appends = AppendStream {
                 member: self.target,
                 input,
                 reader,
                 writer,
-                clock: Arc::clone(&self.network.clock),
+                clock: &self.network.clock,
                 throttle: Throttle::new(self.network.log.clone()),
-                awaited: Arc::clone(&self.network.awaited),
+                awaited: &self.network.awaited,
                 rollbacks: &self.network.rollbacks,
                 progress: Progress::default(),
                 commit_due: Box::pin(tokio::time::sleep(COMMIT_DELAY_MAX)),
                 idle: &mut self.idle,
             };
-            let stream: BoxStream<'s, _> =
-                Box::pin(futures_util::stream::unfold(appends, AppendStream::next));
-            Ok(stream)
+            Ok(futures_util::stream::unfold(appends, AppendStream::next).boxed())
         })
     }
 
@@ -243,7 +226,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let body = messages::ask_vote(&request);
         let answer = self.call(kind::VOTE, body, &option).await?;
-        messages::read_voted(&answer.body).map_err(|error| failed(&error))
+        messages::read_voted(&answer.body).map_err(failed)
     }
 
     // The default implementation grants every pre-vote, which defeats their purpose.
@@ -254,7 +237,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let body = messages::ask_vote(&request);
         let answer = self.call(kind::PRE_VOTE, body, &option).await?;
-        messages::read_voted(&answer.body).map_err(|error| failed(&error))
+        messages::read_voted(&answer.body).map_err(failed)
     }
 
     async fn full_snapshot(
@@ -267,10 +250,6 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let SnapshotData::Own(source) = snapshot.snapshot else {
             let error = io::Error::from(io::ErrorKind::NotFound);
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
-        };
-        let unreachable = |error: &(dyn std::error::Error + 'static)| {
-            tracing::warn!(member = self.target, %error, "snapshot transfer failed");
-            StreamingError::Unreachable(Unreachable::new(&io::Error::other(error.to_string())))
         };
         // Not logged as a warning: other tasks report a member that is down.
         let link = match self.dial(Purpose::Snapshot).await {
@@ -287,7 +266,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let throttle = Throttle::new(self.network.log.clone());
         let mut link = SnapshotLink { reader, writer, throttle, asked: 0, answered: 0 };
         let answer = snapshot::send(&source, vote, &mut link, cancel).await;
-        let vote = answer.map_err(|error| unreachable(&error))?;
+        let vote = answer.map_err(|error| {
+            tracing::warn!(member = self.target, %error, "snapshot transfer failed");
+            StreamingError::Unreachable(Unreachable::new(&io::Error::other(error.to_string())))
+        })?;
         reached("snapshot installed");
         tracing::info!(member = self.target, "the snapshot is installed");
         if let Some(last) = last.filter(|_| vote.term == term) {
@@ -303,7 +285,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
         let body = messages::transfer(&request);
         let answer = self.call(kind::TRANSFER, body, &option).await?;
-        messages::read_transferred(&answer.body).map_err(|error| failed(&error))
+        messages::read_transferred(&answer.body).map_err(failed)
     }
 }
 
@@ -330,26 +312,21 @@ impl Call for SnapshotLink {
         let frame = self.reader.next_within(limit).await.map_err(io::Error::other)?;
         let frame = frame.ok_or(LinkError::Closed).map_err(io::Error::other)?;
         self.answered += 1;
-        match frame.id == self.answered {
-            true => Ok(frame.body),
-            false => {
-                let (asked, answered) = (self.answered, frame.id);
-                Err(io::Error::other(LinkError::Misanswered { asked, answered }).into())
-            }
+        if frame.id != self.answered {
+            let (asked, answered) = (self.answered, frame.id);
+            return Err(io::Error::other(LinkError::Misanswered { asked, answered }).into());
         }
+        Ok(frame.body)
     }
 }
 
-fn unreachable<E: std::error::Error + 'static>(error: &E) -> RPCError<TypeConfig> {
-    RPCError::Unreachable(Unreachable::new(error))
+fn unreachable(error: impl std::error::Error + 'static) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::new(&error))
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use futures_util::StreamExt;
-    use openraft::BasicNode;
 
     use super::*;
     use beanpole_datadir::LogFound;

@@ -1,46 +1,35 @@
 //! One-off requests to other members: ReadIndex, the logical time, and operators' requests.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use tokio::time::timeout;
+use futures_util::future::{BoxFuture, join_all};
+use tokio::time::{sleep, timeout};
 
 use super::messages::{self, ReadIndexMessage, TermClockMessage, kind};
 use crate::cluster::Cluster;
-use crate::proposer::Estimates;
-use crate::reads::{ReadIndex, confirmed_for};
 use beanpole_coordination::early::Scope;
 use beanpole_link::{Caller, Frame, Purpose};
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_queue::LogicalTime;
 
+/// How long to wait before the next request for the read index, when there is no leader.
+const RETRY: Duration = Duration::from_millis(5);
+/// The timeout of [`ask_admin`].
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Gets the read index from the leader, which may be this member. `None` if the request fails.
-async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
+async fn ask_read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     let term = cluster.with_metrics(|metrics| metrics.current_term);
     let Some((leader, address)) = cluster.other_leader() else {
         return cluster.own_read_index(scope).await.map(|answer| answer.index);
     };
     let answer = tokio::select! {
-        answer = ask_with(cluster, (leader, &address), kind::READ_INDEX, messages::bytes(&scope)) => answer?,
+        answer = ask(cluster, (leader, &address), kind::READ_INDEX, messages::bytes(&scope)) => answer?,
         () = cluster.leader_changed(leader) => return None,
     };
     let answer: ReadIndexMessage = messages::read(&answer).ok()?;
     cluster.clock.follow_in(term, answer.now);
     Some(answer.index)
-}
-
-/// Estimates the logical time from all members' clocks.
-async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
-    let limit = cluster.timing.answer_limit();
-    let asked = cluster.others().into_iter().map(|(member, address)| {
-        let cluster = Arc::clone(&cluster);
-        async move { timeout(limit, ask_clock(&cluster, (member, &address))).await.ok()? }
-    });
-    let readings: Vec<TermClockMessage> =
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect();
-    let (clock, known) = (&cluster.clock, known_time(&readings, cluster.replica.timer_term()));
-    known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
 }
 
 /// The latest time of the latest term, if that is at least `term_min`. A deposed leader and its followers can be ahead.
@@ -55,21 +44,9 @@ fn estimated_time(readings: &[TermClockMessage], own: LogicalTime) -> Option<Log
     estimates.map(|it| it.clock.now.min(own)).min()
 }
 
-async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<TermClockMessage> {
-    messages::read(&ask(cluster, other, kind::TERM_CLOCK).await?).ok()
-}
-
-/// Sends a request without a body over a pooled link, so the peer must be able to respond
+/// Sends a request over a pooled link, so the peer must be able to respond
 /// immediately. `None` if it refuses or times out.
 pub(in crate::cluster) async fn ask(
-    cluster: &Cluster,
-    other: (u64, &str),
-    kind: u8,
-) -> Option<bytes::Bytes> {
-    ask_with(cluster, other, kind, Vec::new()).await
-}
-
-pub(in crate::cluster) async fn ask_with(
     cluster: &Cluster,
     other: (u64, &str),
     kind: u8,
@@ -88,36 +65,51 @@ pub(in crate::cluster) async fn ask_frame(
     body: &[u8],
     limit: Duration,
 ) -> Option<Frame> {
-    let dialled = cluster.dial(member, address, Purpose::Control).await;
+    let dialled = cluster.links.dial(member, address, Purpose::Control).await;
     Caller::new(dialled.ok()?).call(kind, body, limit).await.ok()
 }
 
 impl Cluster {
-    pub(crate) fn read_index(self: &Arc<Self>) -> ReadIndex {
-        let cluster = Arc::clone(self);
-        Arc::new(move |scope| {
-            let cluster = Arc::clone(&cluster);
-            async move { read_index(&cluster, scope).await }.boxed()
+    /// The last entry that this member must have applied before a read that observes `scope`. Asks the leader until
+    /// there is an answer.
+    pub(crate) fn read_index(&self, scope: Scope) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            loop {
+                if let Some(index) = ask_read_index(self, scope).await {
+                    return index;
+                }
+                sleep(RETRY).await;
+            }
         })
+    }
+
+    /// Waits until everything that was committed before this call is applied here.
+    pub(in crate::cluster) async fn apply_committed(&self) {
+        self.replica.applied_to(self.read_index(Scope::NOTHING).await).await;
     }
 
     /// The read barrier for an operator's request: waits until all acknowledged changes, and the
     /// early ops of `scope`, are applied. Without a quorum it gives up, and the operator sees the
     /// local state.
-    pub(in crate::cluster) async fn observe(self: &Arc<Self>, scope: Scope) {
+    pub(in crate::cluster) async fn observe(&self, scope: Scope) {
         let observed = async {
             self.outbox.until_sequenced().await;
-            self.replica.applied_to(confirmed_for(&self.read_index(), scope).await).await;
+            self.replica.applied_to(self.read_index(scope).await).await;
         };
         if self.lease.keeps_up() {
             drop(timeout(self.timing.answer_limit(), observed).await);
         }
     }
 
-    /// The callback with which a new leader estimates the logical time, if its own is unknown or outdated.
-    pub(crate) fn estimates(self: &Arc<Self>) -> Estimates {
-        let cluster = Arc::clone(self);
-        Arc::new(move || estimate(Arc::clone(&cluster)).boxed())
+    /// Estimates the logical time from all members' clocks, for a new leader whose own is unknown or outdated.
+    pub(crate) async fn estimate_time(&self) -> LogicalTime {
+        let asked = self.others().into_iter().map(|(member, address)| async move {
+            let answer = ask(self, (member, &address), kind::TERM_CLOCK, Vec::new()).await?;
+            messages::read(&answer).ok()
+        });
+        let readings: Vec<TermClockMessage> = join_all(asked).await.into_iter().flatten().collect();
+        let (clock, known) = (&self.clock, known_time(&readings, self.replica.timer_term()));
+        known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
     }
 
     /// Tells the leader that this member is shutting down, so that its clients' reserved jobs are
@@ -127,7 +119,7 @@ impl Cluster {
         // The goodbye takes another link. If it overtook the ends of sessions, jobs that no worker has received would
         // count as attempts.
         self.replica.own_ops_committed(self.timing.election_max).await;
-        ask(self, (leader, &address), kind::GOODBYE).await;
+        ask(self, (leader, &address), kind::GOODBYE, Vec::new()).await;
     }
 }
 
@@ -137,15 +129,9 @@ pub(in crate::cluster) async fn ask_admin(
     member: (u64, &str),
     request: &Request,
 ) -> Option<Reply> {
-    const LIMIT: Duration = Duration::from_secs(1);
-    let asked = cluster.links.ask(
-        member,
-        Purpose::Control,
-        kind::ADMIN,
-        beanpole_json::encode_request(request).ok()?,
-    );
-    let answer =
-        tokio::time::timeout(LIMIT, asked).await.ok()?.filter(|it| it.kind == kind::ADMIN)?;
+    let body = beanpole_json::encode_request(request).ok()?;
+    let asked = cluster.links.ask(member, Purpose::Control, kind::ADMIN, body);
+    let answer = timeout(ADMIN_TIMEOUT, asked).await.ok()?.filter(|it| it.kind == kind::ADMIN)?;
     beanpole_json::decode_reply(&answer.body).ok()
 }
 
