@@ -6,7 +6,7 @@
 
 mod small_file;
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -226,7 +226,6 @@ pub fn is_full(error: &io::Error) -> bool {
 
 /// Whether an error means that the process lacks threads, descriptors or memory, so that it may succeed later.
 pub fn is_shortage(error: &io::Error) -> bool {
-    use rustix::io::Errno;
     let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
@@ -234,7 +233,6 @@ pub fn is_shortage(error: &io::Error) -> bool {
 /// Whether an error can end without a change of the files or the settings, so that a later start may succeed: the disk is
 /// full, the process lacks something, or the volume has failed, has turned read-only or is out of reach.
 pub fn may_pass(error: &io::Error) -> bool {
-    use rustix::io::Errno;
     // 74 and 117 are Linux's EBADMSG and EUCLEAN, which last until the file system is checked.
     let of_device = [Errno::IO, Errno::ROFS, Errno::NXIO, Errno::NODEV, Errno::BUSY]
         .into_iter()
@@ -327,11 +325,8 @@ pub fn open_seekable(path: &Path) -> io::Result<impl Read + io::Seek + use<>> {
 /// `WouldBlock` when another process has locked it; else an error of the system.
 pub fn share_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
     let file = File::open(path)?;
-    match file.try_lock_shared() {
-        Ok(()) => Ok(Box::new(RealLock { _file: file })),
-        Err(TryLockError::WouldBlock) => Err(ErrorKind::WouldBlock.into()),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
+    file.try_lock_shared()?;
+    Ok(Box::new(file))
 }
 
 /// Waits for the lock of an existing file as long as [`Disk::lock`] does, but creates nothing and does not keep it.
@@ -369,7 +364,7 @@ pub fn share_posix_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
     let file = File::open(path)?;
     match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
         Err(Errno::ACCESS | Errno::AGAIN) => Err(ErrorKind::WouldBlock.into()),
-        locked => Ok(locked.map(|()| Box::new(RealLock { _file: file }))?),
+        locked => Ok(locked.map(|()| Box::new(file))?),
     }
 }
 
@@ -406,12 +401,8 @@ pub struct RealDisk;
 
 struct RealFile(File);
 
-struct RealLock {
-    // Closing the file releases the lock.
-    _file: File,
-}
-
-impl DiskLock for RealLock {}
+/// Closing the file releases the lock.
+impl DiskLock for File {}
 
 impl Disk for RealDisk {
     fn machine_path(&self, dir: &Path) -> Option<PathBuf> {
@@ -494,7 +485,7 @@ impl Disk for RealDisk {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = private().read(true).write(true).create(true).truncate(false).open(path)?;
         retry_lock(|| Ok(file.try_lock()?))?;
-        Ok(Box::new(RealLock { _file: file }))
+        Ok(Box::new(file))
     }
 }
 

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::clock::{Clock, SystemClock};
+use super::clock::since_boot;
 use super::process::PerProcess;
 use beanpole_planted::{self as planted, Bug};
 
@@ -193,7 +193,7 @@ impl Endpoint {
         let claim = |state: &mut State| {
             let is_due = !state.is_resolving && !is_within(state.lookup_ended_at, LOOKUP_PAUSE);
             if is_due {
-                (state.is_resolving, state.lookup_began_at) = (true, now());
+                (state.is_resolving, state.lookup_began_at) = (true, since_boot());
             }
             is_due
         };
@@ -231,7 +231,7 @@ impl Endpoint {
     /// True for an IP address, or a name whose last lookup has succeeded: for a second after it, and for as long again
     /// as it took. Otherwise the peer may be running at an address that is not known here.
     pub fn is_current(&self) -> bool {
-        self.0.resolver.is_none() || now() < self.0.state.borrow().current_until
+        self.0.resolver.is_none() || since_boot() < self.0.state.borrow().current_until
     }
 
     /// True for a name that has no address, or none that worked in the last dial.
@@ -282,7 +282,7 @@ impl Inner {
             Err(error) => Err(error.to_string()),
         };
         self.state.send_modify(|state| {
-            (state.is_resolving, state.lookup_ended_at) = (false, Some(now()));
+            (state.is_resolving, state.lookup_ended_at) = (false, Some(since_boot()));
             match answer {
                 Ok(addresses) => state.lookup_succeeded(addresses),
                 Err(error) => state.lookup_failed(&self.name, error),
@@ -305,9 +305,9 @@ impl State {
 
     fn lookup_succeeded(&mut self, addresses: Vec<SocketAddr>) {
         (self.resolved, self.lookup_error) = (addresses, None);
-        let took = now().saturating_sub(self.lookup_began_at).min(FIRST_LOOKUP_LIMIT);
+        let took = since_boot().saturating_sub(self.lookup_began_at).min(FIRST_LOOKUP_LIMIT);
         // A quick answer between slow ones does not make the next one quick.
-        self.current_until = self.current_until.max(now() + CURRENT_FOR + took);
+        self.current_until = self.current_until.max(since_boot() + CURRENT_FOR + took);
     }
 
     fn lookup_failed(&mut self, name: &str, error: String) {
@@ -316,7 +316,7 @@ impl State {
         // Without any address the dial fails, and its caller reports that.
         let cached = self.candidates().next();
         if let Some(cached) = cached.filter(|_| !is_within(self.warned_at, WARNING_PAUSE)) {
-            self.warned_at = Some(now());
+            self.warned_at = Some(since_boot());
             tracing::warn!("cannot resolve {name}: {error}; using the cached address {cached}");
         }
         self.lookup_error = Some(error);
@@ -339,11 +339,7 @@ async fn first_finished<A: Future>(
 }
 
 fn is_within(time: Option<Duration>, age_max: Duration) -> bool {
-    time.is_some_and(|time| now().saturating_sub(time) < age_max)
-}
-
-fn now() -> Duration {
-    Duration::from_nanos(SystemClock::new(None).boot_nanos())
+    time.is_some_and(|time| since_boot().saturating_sub(time) < age_max)
 }
 
 #[cfg(test)]

@@ -10,9 +10,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
-use crate::simulated::world;
-
-type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+use crate::simulated::{Boxed, world};
 
 /// Like [`tokio::spawn`].
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {

@@ -8,26 +8,18 @@ use super::clock::{Clock, SystemClock};
 const INTERVAL_NANOS: u64 = 1_000_000_000;
 
 /// One kind of event that is logged at most once a second.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Throttle {
-    clock: SystemClock,
     /// When the last line was logged, boot time in nanoseconds; 0 for never.
     logged_at: AtomicU64,
     /// The events since that line.
     suppressed: AtomicU64,
 }
 
-impl Default for Throttle {
-    fn default() -> Self {
-        let clock = SystemClock::new(None);
-        Self { clock, logged_at: AtomicU64::new(0), suppressed: AtomicU64::new(0) }
-    }
-}
-
 impl Throttle {
     /// Counts an event. If it is time for a line, returns how many were not logged since the last one.
     pub fn due(&self) -> Option<u64> {
-        self.due_at(self.clock.boot_nanos())
+        self.due_at(SystemClock::new(None).boot_nanos())
     }
 
     fn due_at(&self, now: u64) -> Option<u64> {

@@ -54,7 +54,7 @@ async fn the_cached_address_is_dialled_while_lookups_hang_or_fail() {
     let name = Name::new();
     name.answer(Some(1)).await;
     name.expire();
-    name.endpoint.0.state.send_modify(|state| state.current_until = now());
+    name.endpoint.0.state.send_modify(|state| state.current_until = since_boot());
     assert_eq!(name.dial(&[1], LONG).await, Ok(1));
     assert_eq!(name.dial(&[], LONG).await, Err(Unreached::Failed(vec![1])));
     assert!(!name.endpoint.is_current());
@@ -67,8 +67,11 @@ async fn the_cached_address_is_dialled_while_lookups_hang_or_fail() {
 async fn a_slow_answer_stays_current_until_the_next_is_due_or_a_lookup_fails() {
     let name = Name::new();
     name.endpoint.refresh();
-    name.endpoint.0.state.send_modify(|state| state.lookup_began_at = now().saturating_sub(LONG));
-    let current_for = || name.endpoint.0.state.borrow().current_until.saturating_sub(now());
+    name.endpoint
+        .0
+        .state
+        .send_modify(|state| state.lookup_began_at = since_boot().saturating_sub(LONG));
+    let current_for = || name.endpoint.0.state.borrow().current_until.saturating_sub(since_boot());
     for _ in ["the slow answer", "a quick one"] {
         name.answer(Some(1)).await;
         assert!(current_for() > LONG / 2 && current_for() < LONG * 2, "{:?}", current_for());

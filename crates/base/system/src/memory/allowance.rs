@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(super) const READING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The allowance, and what it follows from. All sizes are bytes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Allowance {
     bytes: u64,
     /// The hot share of the smallest budget.
@@ -51,16 +51,7 @@ impl Reading {
 
 impl Allowance {
     pub(super) fn new(floor: u64, ceiling: u64) -> Self {
-        let floor = floor.min(ceiling);
-        Self {
-            bytes: ceiling,
-            floor,
-            ceiling,
-            halvings: 0,
-            peak_jobs: 0,
-            last: None,
-            is_short: false,
-        }
+        Self { bytes: ceiling, floor: floor.min(ceiling), ceiling, ..Self::default() }
     }
 
     pub(super) fn bytes(&self) -> u64 {
