@@ -20,44 +20,9 @@ pub(crate) struct IncomingBytes {
     arrived: Vec<u8>,
 }
 
-/// A body that is still arriving, and the CR LF behind it.
-#[derive(Debug)]
-pub(crate) struct IncomingBody(IncomingBytes);
-
 /// A body is not followed by CR LF. The two bytes were consumed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct MissingCrlf;
-
-impl IncomingBody {
-    pub(crate) fn new(size_bytes: u32) -> Self {
-        Self(IncomingBytes::new(size_bytes as usize))
-    }
-
-    /// Takes what it can from `input`. Returns the body once it and its CR LF are complete.
-    pub(crate) fn take(&mut self, input: &mut BytesMut) -> Option<Result<Bytes, MissingCrlf>> {
-        self.0.take_arrived(input);
-        let rest_bytes = self.0.missing_bytes();
-        let trailer = input.get(rest_bytes..rest_bytes + CRLF.len())?;
-        if trailer != CRLF {
-            input.advance(rest_bytes + CRLF.len());
-            return Some(Err(MissingCrlf));
-        }
-        let body = self.0.take_rest(input);
-        input.advance(CRLF.len());
-        Some(Ok(body))
-    }
-
-    /// The memory in use outside of the input buffer, bytes: less than [`BODY_BUFFERED_BYTES_MAX`], or
-    /// at most twice what has arrived.
-    pub(crate) fn held_bytes(&self) -> usize {
-        self.0.held_bytes()
-    }
-
-    /// How much of the body is still in the input buffer or to come, bytes.
-    pub(crate) fn missing_bytes(&self) -> usize {
-        self.0.missing_bytes()
-    }
-}
 
 impl IncomingBytes {
     pub(crate) fn new(size_bytes: usize) -> Self {
@@ -70,12 +35,27 @@ impl IncomingBytes {
         (input.len() >= self.missing_bytes()).then(|| self.take_rest(input))
     }
 
-    /// As [`IncomingBody::held_bytes`].
+    /// Like [`Self::take`], for a body that a CR LF follows.
+    pub(crate) fn take_body(&mut self, input: &mut BytesMut) -> Option<Result<Bytes, MissingCrlf>> {
+        self.take_arrived(input);
+        let rest_bytes = self.missing_bytes();
+        let trailer = input.get(rest_bytes..rest_bytes + CRLF.len())?;
+        if trailer != CRLF {
+            input.advance(rest_bytes + CRLF.len());
+            return Some(Err(MissingCrlf));
+        }
+        let body = self.take_rest(input);
+        input.advance(CRLF.len());
+        Some(Ok(body))
+    }
+
+    /// The memory in use outside of the input buffer, bytes: less than [`BODY_BUFFERED_BYTES_MAX`], or
+    /// at most twice what has arrived.
     pub(crate) fn held_bytes(&self) -> usize {
         self.arrived.capacity()
     }
 
-    /// As [`IncomingBody::missing_bytes`].
+    /// How much is still in the input buffer or to come, bytes.
     pub(crate) fn missing_bytes(&self) -> usize {
         self.size_bytes - self.arrived.len()
     }

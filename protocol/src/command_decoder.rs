@@ -12,7 +12,7 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
 
-use crate::body::{IncomingBody, MissingCrlf};
+use crate::body::{IncomingBytes, MissingCrlf};
 use crate::command_line::{self, CommandLine, PutLine};
 use crate::commands::Command;
 use crate::line::{CRLF, LineScanner, Scan, skip_to_tail};
@@ -40,7 +40,7 @@ pub struct CommandDecoder {
 #[derive(Debug)]
 enum State {
     Line(LineScanner),
-    Body(PutLine, IncomingBody),
+    Body(PutLine, IncomingBytes),
     /// Dropping the body of a put that is refused.
     SkippingBody {
         rest_bytes: u64,
@@ -81,7 +81,7 @@ impl CommandDecoder {
                     },
                 },
                 State::Body(line, body) => {
-                    let request = put_request(*line, body.take(input)?);
+                    let request = put_request(*line, body.take_body(input)?);
                     return Some(self.finish(request));
                 }
                 State::SkippingBody { rest_bytes, refusal } => {
@@ -146,7 +146,7 @@ impl CommandDecoder {
             }
             Err(request) => return Some(self.finish(request)),
             Ok(CommandLine::Put(line)) => {
-                self.state = State::Body(line, IncomingBody::new(line.size_bytes));
+                self.state = State::Body(line, IncomingBytes::new(line.size_bytes as usize));
             }
             Ok(CommandLine::PutTooBig { size_bytes }) => {
                 let rest_bytes = u64::from(size_bytes) + CRLF.len() as u64;

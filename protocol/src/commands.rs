@@ -229,7 +229,6 @@ impl Argument for u32 {
 
 impl Argument for u64 {
     fn push(&self, output: &mut BytesMut) {
-        output.extend_from_slice(b" ");
         push_number(output, *self);
     }
 }

@@ -2,6 +2,8 @@
 
 use bytes::BytesMut;
 
+use crate::line::CRLF;
+
 /// Reads the arguments of a line from the left.
 pub(crate) struct Numbers<'a>(&'a [u8]);
 
@@ -58,7 +60,7 @@ pub(crate) fn strtoul(text: &[u8]) -> Option<u64> {
     Some(if is_negative { value.wrapping_neg() } else { value })
 }
 
-/// Reads `text` if it is exactly what [`push_number`] writes: no sign, no leading zero, no space.
+/// Reads `text` if it is exactly the digits that [`push_number`] writes: no sign, no leading zero, no space.
 /// Returns `None` otherwise, and above 64 bits.
 pub(crate) fn plain_number(text: &[u8]) -> Option<u64> {
     let (value, rest) = digits(text)?;
@@ -66,9 +68,20 @@ pub(crate) fn plain_number(text: &[u8]) -> Option<u64> {
     is_plain.then_some(value)
 }
 
-/// Appends `number` in decimal.
-pub(crate) fn push_number(output: &mut BytesMut, number: impl Into<u64>) {
-    output.extend_from_slice(itoa::Buffer::new().format(number.into()).as_bytes());
+/// Appends a line of a word and numbers, with its CR LF.
+#[inline]
+pub(crate) fn push_line<const N: usize>(output: &mut BytesMut, word: &[u8], numbers: [u64; N]) {
+    output.extend_from_slice(word);
+    for number in numbers {
+        push_number(output, number);
+    }
+    output.extend_from_slice(CRLF);
+}
+
+/// Appends a space, and `number` in decimal.
+pub(crate) fn push_number(output: &mut BytesMut, number: u64) {
+    output.extend_from_slice(b" ");
+    output.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 fn digits(text: &[u8]) -> Option<(u64, &[u8])> {

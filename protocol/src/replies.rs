@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::line::CRLF;
-use crate::number::{Numbers, push_number};
+use crate::number::{Numbers, push_line};
 use crate::trunk::TRUNK_VERSION;
 use crate::tube_name::TubeName;
 
@@ -32,18 +32,23 @@ macro_rules! replies {
                         output.extend_from_slice(concat!($word_text, "\r\n").as_bytes());
                     })+
                     $(Self::$number(number) => {
-                        push_line(output, concat!($number_text, " ").as_bytes(), *number);
+                        push_line(output, $number_text.as_bytes(), [*number]);
                     })+
                     Self::Using(tube) => push_using(output, tube),
                     Self::Trunk { member, job_size_max } => {
-                        push_trunk(output, *member, *job_size_max);
+                        let numbers = [TRUNK_VERSION.into(), *member, u64::from(*job_size_max)];
+                        push_line(output, b"TRUNK", numbers);
                     }
                     Self::Reserved { id, body } => {
-                        return push_job_line(output, b"RESERVED ", *id, body);
+                        push_line(output, b"RESERVED", [*id, body.len() as u64]);
+                        return Some(body);
                     }
-                    Self::Found { id, body } => return push_job_line(output, b"FOUND ", *id, body),
+                    Self::Found { id, body } => {
+                        push_line(output, b"FOUND", [*id, body.len() as u64]);
+                        return Some(body);
+                    }
                     Self::Ok(text) => {
-                        push_line(output, b"OK ", text.len() as u64);
+                        push_line(output, b"OK", [text.len() as u64]);
                         return Some(text);
                     }
                 }
@@ -220,32 +225,6 @@ impl BodyLine {
 fn trunk(numbers: &mut Numbers<'_>) -> Option<Reply> {
     let (version, member, job_size_max) = (numbers.u32()?, numbers.u64()?, numbers.u32()?);
     (version == TRUNK_VERSION).then_some(Reply::Trunk { member, job_size_max })
-}
-
-fn push_line(output: &mut BytesMut, word: &[u8], number: u64) {
-    output.extend_from_slice(word);
-    push_number(output, number);
-    output.extend_from_slice(CRLF);
-}
-
-fn push_trunk(output: &mut BytesMut, member: u64, job_size_max: u32) {
-    output.extend_from_slice(b"TRUNK ");
-    push_number(output, TRUNK_VERSION);
-    output.extend_from_slice(b" ");
-    push_number(output, member);
-    push_line(output, b" ", u64::from(job_size_max));
-}
-
-fn push_job_line<'a>(
-    output: &mut BytesMut,
-    word: &[u8],
-    id: u64,
-    body: &'a Bytes,
-) -> Option<&'a Bytes> {
-    output.extend_from_slice(word);
-    push_number(output, id);
-    push_line(output, b" ", body.len() as u64);
-    Some(body)
 }
 
 fn push_using(output: &mut BytesMut, tube: &TubeName) {

@@ -4,9 +4,8 @@
 use std::io;
 
 use bytes::{Buf, BytesMut};
-use tokio_util::codec::Decoder;
 
-use crate::body::{IncomingBody, MissingCrlf};
+use crate::body::{IncomingBytes, MissingCrlf};
 use crate::line::{CRLF, LINE_BYTES_MAX, LineScanner, Scan};
 use crate::replies::{BodyLine, Reply, ReplyLine};
 
@@ -56,7 +55,7 @@ pub enum ReplyDecodeError {
 #[derive(Debug)]
 enum State {
     Line(LineScanner),
-    Body(BodyLine, IncomingBody),
+    Body(BodyLine, IncomingBytes),
 }
 
 impl ReplyDecoder {
@@ -91,7 +90,7 @@ impl ReplyDecoder {
                 },
                 State::Body(line, body) => {
                     let line = *line;
-                    let Some(body) = body.take(input) else { return Ok(None) };
+                    let Some(body) = body.take_body(input) else { return Ok(None) };
                     self.state = State::start();
                     let body = body.map_err(|MissingCrlf| ReplyDecodeError::MissingCrlf {
                         bytes: line.bytes,
@@ -123,16 +122,14 @@ impl ReplyDecoder {
         match line {
             ReplyLine::Reply(reply) => Ok(Some(reply)),
             ReplyLine::Body(line) => {
-                self.state = State::Body(line, self.body_of(line.bytes)?);
+                let (bytes, bytes_max) = (line.bytes, self.body_bytes_max);
+                if bytes > u64::from(bytes_max) {
+                    return Err(ReplyDecodeError::BodyTooBig { bytes, bytes_max });
+                }
+                self.state = State::Body(line, IncomingBytes::new(bytes as usize));
                 Ok(None)
             }
         }
-    }
-
-    fn body_of(&self, bytes: u64) -> Result<IncomingBody, ReplyDecodeError> {
-        let bytes_max = self.body_bytes_max;
-        let within = u32::try_from(bytes).ok().filter(|bytes| *bytes <= bytes_max);
-        within.map(IncomingBody::new).ok_or(ReplyDecodeError::BodyTooBig { bytes, bytes_max })
     }
 }
 
@@ -145,22 +142,6 @@ impl Default for ReplyDecoder {
 impl State {
     fn start() -> Self {
         Self::Line(LineScanner::default())
-    }
-}
-
-impl Decoder for ReplyDecoder {
-    type Item = Reply;
-    type Error = ReplyDecodeError;
-
-    fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, ReplyDecodeError> {
-        self.next_reply(input)
-    }
-
-    fn decode_eof(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, ReplyDecodeError> {
-        match self.next_reply(input)? {
-            None if !self.is_idle() => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            reply => Ok(reply),
-        }
     }
 }
 

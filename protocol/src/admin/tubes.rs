@@ -209,6 +209,18 @@ pub enum JobState {
     Buried,
 }
 
+impl JobState {
+    /// Its name in JSON, in cursors and in the reply to `stats-job`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::Reserved => "reserved",
+            Self::Delayed => "delayed",
+            Self::Buried => "buried",
+        }
+    }
+}
+
 /// Which jobs are meant: those for which all of it is true.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]

@@ -101,27 +101,6 @@ fn a_body_must_be_followed_by_cr_lf() {
 }
 
 #[test]
-fn the_end_of_input_within_a_reply_is_an_error_and_between_two_is_not() {
-    for (input, is_whole) in [
-        ("", true),
-        ("DELETED\r\n", true),
-        ("DEL", false),
-        ("OK 3\r\n", false),
-        ("OK 3\r\na", false),
-    ] {
-        let mut decoder = ReplyDecoder::default();
-        let mut bytes = BytesMut::from(input);
-        let last = loop {
-            match decoder.decode_eof(&mut bytes) {
-                Ok(Some(_)) => {}
-                last => break last,
-            }
-        };
-        assert_eq!(last.is_ok(), is_whole, "{input:?} gave {last:?}");
-    }
-}
-
-#[test]
 fn a_line_and_its_body_can_be_sent_apart() {
     let reply = Reply::Reserved { id: 1, body: Bytes::from_static(b"abc") };
     let mut line = BytesMut::new();

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use super::frame::{ChannelNumber, ClientFrame, MemberFrame};
 use super::token::Token;
 use crate::line::CRLF;
-use crate::number::push_number;
+use crate::number::{push_line, push_number};
 
 impl ClientFrame {
     /// Appends the frame to `output`, with its payload.
@@ -17,7 +17,7 @@ impl ClientFrame {
             }
             Self::Resume { channel, token, lease_millis, answered } => {
                 push_claim(output, b"resume", *channel, token, *lease_millis);
-                push_next(output, *answered);
+                push_number(output, *answered);
                 output.extend_from_slice(CRLF);
             }
             Self::Do { channel, number, answered, payload } => {
@@ -81,22 +81,8 @@ fn push_claim(
     lease_millis: u32,
 ) {
     output.extend_from_slice(word);
-    push_next(output, u64::from(channel.0));
+    push_number(output, u64::from(channel.0));
     output.extend_from_slice(b" ");
     token.push_hex(output);
-    push_next(output, u64::from(lease_millis));
-}
-
-/// Appends a line of a word and numbers.
-fn push_line<const N: usize>(output: &mut BytesMut, word: &[u8], numbers: [u64; N]) {
-    output.extend_from_slice(word);
-    for number in numbers {
-        push_next(output, number);
-    }
-    output.extend_from_slice(CRLF);
-}
-
-fn push_next(output: &mut BytesMut, number: u64) {
-    output.extend_from_slice(b" ");
-    push_number(output, number);
+    push_number(output, u64::from(lease_millis));
 }
