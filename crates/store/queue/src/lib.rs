@@ -34,6 +34,7 @@ pub use apply::keys::{KEY_WINDOW, KEYS_BYTES_MAX, KEYS_MAX};
 pub use apply::member::MemberStatus;
 pub use apply::scope::SessionScope;
 pub use apply::tube_rules::MissedRun;
+pub use beanpole_protocol::admin::JobState as JobStateName;
 pub use checkpoint::loading::HotLimit;
 pub use ids::{
     ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, SessionId, TubeId,
@@ -54,7 +55,7 @@ pub use ops::precondition::{CommandStart, Precondition};
 pub use ops::transfer::TransferStep;
 pub use ops::unreceived::{UNRECEIVED_MAX, Unreceived};
 pub use ops::work_scope::WorkScope;
-pub use read::commands::{Counters, JobStateName, JobStats, TubeStats};
+pub use read::commands::{Counters, JobStats, TubeStats};
 pub use read::failed::FailedFilter;
 pub use read::listing::Worker;
 pub use read::pools::{Hold, HoldRule};

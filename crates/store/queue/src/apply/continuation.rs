@@ -130,16 +130,14 @@ impl Queue {
     }
 
     fn next_to_kick(&self, kick: &Kick) -> Option<JobId> {
-        if !self.tubes.contains(&kick.tube) {
-            return None;
-        }
-        match kick.from {
+        let tube = self.tubes.get(&kick.tube)?;
+        let (_, job) = match kick.from {
             KickFrom::Buried { last } => {
-                let (sequence, job) = self.first_buried(kick.tube)?;
-                (sequence <= last).then_some(job)
+                tube.first(Order::Buried).filter(|(sequence, _)| *sequence <= last)?
             }
-            KickFrom::Delayed => self.first_delayed(kick.tube),
-        }
+            KickFrom::Delayed => tube.first(Order::Delayed)?,
+        };
+        Some(job)
     }
 
     fn answer_kick(&mut self, id: SessionId, count: u64, work: &mut Work) {

@@ -68,14 +68,12 @@ impl Queue {
                 }
             }
             Part::Scheduled { tube, minute } => {
-                if let Err(missed) = self.put_scheduled(tube, *minute, work) {
+                if let Err(missed) = self.put_scheduled(tube, *minute, None, work) {
                     observer.run_missed(self, tube, missed);
                 }
             }
             Part::ScheduledInZone { tube, minute, local_minute } => {
-                if let Err(missed) =
-                    self.put_scheduled_in_zone(tube, (*minute, *local_minute), work)
-                {
+                if let Err(missed) = self.put_scheduled(tube, *minute, Some(*local_minute), work) {
                     observer.run_missed(self, tube, missed);
                 }
             }

@@ -11,7 +11,7 @@ use super::dispatch::{Observer, Progress};
 use crate::ids::JobId;
 use crate::log::{Batch, OperatorAction, Part};
 use crate::state::work::{WORK_QUOTA_JOBS, Work};
-use crate::state::{Order, Queue, Timer};
+use crate::state::{Queue, Timer};
 
 /// The number of cold jobs that are located together, with parallel reads.
 const EXPECTED_JOBS: usize = 32;
@@ -161,16 +161,10 @@ impl Queue {
         let timers = self.deadlines.all_due(batch.now).take(WORK_QUOTA_JOBS as usize);
         timers.filter_map(|timer| self.job_of_timer(timer)).for_each(&mut add);
         for part in &batch.parts {
-            match part {
-                Part::Ops { ops, .. } => {
-                    ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(&mut add);
-                }
-                Part::Operator { action, .. }
-                | Part::OperatorIf { action, .. }
-                | Part::OperatorBy { action, .. } => {
-                    action.jobs().iter().copied().for_each(&mut add)
-                }
-                _ => {}
+            if let Part::Ops { ops, .. } = part {
+                ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(&mut add);
+            } else if let Some(action) = part.operator_action() {
+                action.jobs().iter().copied().for_each(&mut add);
             }
         }
         if cold.len() > 1 { cold } else { Vec::new() }
@@ -180,7 +174,7 @@ impl Queue {
     fn job_of_timer(&self, timer: Timer) -> Option<JobId> {
         match timer {
             Timer::Delay(job) => Some(job),
-            Timer::Age(tube) => self.tube(tube).first(Order::Ready).map(|(_, job)| job),
+            Timer::Age(tube) => self.first_ready(tube),
             _ => None,
         }
     }
@@ -188,15 +182,8 @@ impl Queue {
     /// Has the cold store locate jobs, and begin to read their bodies if the batch makes copies.
     fn expect_jobs(&self, jobs: &[JobId], batch: &Batch) {
         self.cold.expect(jobs);
-        let is_copy = |part: &Part| {
-            matches!(
-                part,
-                Part::Operator { action: OperatorAction::Copy { .. }, .. }
-                    | Part::OperatorIf { action: OperatorAction::Copy { .. }, .. }
-                    | Part::OperatorBy { action: OperatorAction::Copy { .. }, .. }
-            )
-        };
-        if batch.parts.iter().any(is_copy) {
+        let mut actions = batch.parts.iter().filter_map(Part::operator_action);
+        if actions.any(|action| matches!(action, OperatorAction::Copy { .. })) {
             for job in jobs.iter().filter_map(|id| self.find_job(*id)) {
                 self.expect_body(&job.body);
             }

@@ -50,8 +50,7 @@ impl Queue {
             {
                 *from = sequence + 1;
             }
-            let tubes = self.session(session).persisted.watched.len();
-            work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+            self.spend_visit(session, work);
             if let Some(job) = self.best_ready(session) {
                 self.hand_over(job, session, work);
             }

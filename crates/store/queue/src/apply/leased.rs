@@ -29,8 +29,8 @@ use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::state::validation::NUMBER_MAX;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, ExpiredSessions, JobState, Lease, Period, PersistedSession, Presence,
-    Queue, SessionState, Timer,
+    BlockedBy, Continuation, ExpiredSessions, Lease, Period, PersistedSession, Presence, Queue,
+    SessionState, Timer,
 };
 
 /// The arguments of an `Attach` op.
@@ -154,9 +154,7 @@ impl Queue {
         self.leases.by_token.insert(attach.token, id);
         self.leases.by_connection.insert(connection, id);
         self.open_session(id, Some(Box::new(lease)));
-        let turn = Turn(0);
-        let opened = Attachment { is_resumed: false, turn, last: 0, waiting: None, kept: vec![] };
-        Outcome::Attached(Box::new(opened))
+        Outcome::Attached(Box::default())
     }
 
     /// The stored outcomes for a resuming client. A reservation that has ended since is reported as
@@ -164,12 +162,8 @@ impl Queue {
     fn resolve_kept(&self, id: SessionId) -> Vec<(u64, KeptOutcome)> {
         let session = self.session(id);
         let lease = session.persisted.lease.as_ref().expect("a leased session has a lease");
-        let holds = |job: JobId| {
-            let state = self.jobs.get(&job).map(|job| job.state);
-            matches!(state, Some(JobState::Reserved { by, .. }) if by == id)
-        };
         let resolve = |(number, outcome): &(u64, KeptOutcome)| match outcome {
-            KeptOutcome::Reserved { job } if !holds(*job) => (*number, KeptOutcome::Gone),
+            KeptOutcome::Reserved { job } if !self.holds(id, *job) => (*number, KeptOutcome::Gone),
             other => (*number, *other),
         };
         lease.kept.iter().map(resolve).collect()
@@ -309,7 +303,7 @@ impl Queue {
     pub(super) fn forget_lease(&mut self, id: SessionId) {
         self.stop_lease(id);
         let Some(lease) = self.session_mut(id).persisted.lease.take() else { return };
-        self.tables.remove_kept(lease.kept.len());
+        self.tables.kept_outcomes -= lease.kept.len() as u64;
         self.leases.by_token.remove(&lease.token);
         if let Some(connection) = lease.connection() {
             self.leases.by_connection.remove(&connection);
@@ -349,8 +343,7 @@ impl Queue {
     }
 
     fn detach_within_quota(&mut self, connection: SessionId, work: &mut Work) {
-        let tubes = self.session(self.session_of(connection)).persisted.watched.len();
-        work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+        self.spend_visit(self.session_of(connection), work);
         self.detach(connection);
     }
 
@@ -401,9 +394,9 @@ impl Queue {
         let session = self.sessions.change(&id).expect("a leased session is a session");
         let turn = session.persisted.turn;
         let lease = session.persisted.lease_mut();
-        self.tables.remove_kept(lease.kept.len());
+        self.tables.kept_outcomes -= lease.kept.len() as u64;
         let changed = change(lease, turn);
-        self.tables.add_kept(lease.kept.len());
+        self.tables.kept_outcomes += lease.kept.len() as u64;
         changed
     }
 

@@ -34,8 +34,7 @@ impl Queue {
 
     /// The tube that the connection uses, if it has reached its `max_jobs`.
     pub fn used_tube_if_full(&self, connection: SessionId) -> Option<&TubeName> {
-        let session = self.sessions.get(&self.session_of(connection));
-        let tube = self.tube(session.map_or(TubeId::DEFAULT, |session| session.persisted.used));
+        let tube = self.used_tube(connection);
         tube.has_max_jobs().then_some(&tube.persisted.name)
     }
 

@@ -16,7 +16,7 @@ impl Queue {
     /// Opens the pools that rules name, even at the tube limit. Those in `saved` continue from there.
     pub(crate) fn open_pools(&mut self, saved: &BTreeMap<TubeId, PersistedPool>) {
         for name in self.pool_names() {
-            let own = self.tube_ids.get(&name).copied().unwrap_or_else(|| self.create_tube(&name));
+            let own = self.tube_beyond_limit(&name);
             if self.shaped.pools.contains_key(&own) {
                 continue;
             }

@@ -10,7 +10,9 @@ use crate::level::Level;
 use crate::log::Turn;
 use crate::ops::peer::Peer;
 use crate::state::work::Work;
-use crate::state::{BlockedBy, Continuation, Lease, Member, PersistedSession, Queue, Session};
+use crate::state::{
+    BlockedBy, Continuation, Lease, Member, PersistedSession, Queue, Session, Tube,
+};
 
 impl Queue {
     pub(crate) fn session(&self, id: SessionId) -> &Session {
@@ -19,6 +21,12 @@ impl Queue {
 
     pub(crate) fn session_mut(&mut self, id: SessionId) -> &mut Session {
         self.sessions.change(&id).expect("a session that is referred to exists")
+    }
+
+    /// The tube that a connection uses, or `default` if its session is not open yet.
+    pub(crate) fn used_tube(&self, connection: SessionId) -> &Tube {
+        let session = self.sessions.get(&self.session_of(connection));
+        self.tube(session.map_or(TubeId::DEFAULT, |session| session.persisted.used))
     }
 
     /// Opens a session: an ordinary one at its connection's first op, or a leased one.

@@ -49,11 +49,7 @@ impl Queue {
 
     fn publish(&mut self, staged: &StagedJob, work: &mut Work) {
         let (facts, body) = (&staged.facts, staged.body());
-        let tube = self
-            .tube_ids
-            .get(&facts.tube)
-            .copied()
-            .unwrap_or_else(|| self.create_tube(&facts.tube));
+        let tube = self.tube_beyond_limit(&facts.tube);
         let (priority, ttr) = (facts.priority, facts.ttr.max(1));
         if facts.is_buried {
             let (id, state) =

@@ -30,6 +30,11 @@ impl Queue {
         self.has_room_for_tube().then(|| self.create_tube(name))
     }
 
+    /// Like [`Self::tube_named`], even at the tube limit.
+    pub(super) fn tube_beyond_limit(&mut self, name: &TubeName) -> TubeId {
+        self.tube_ids.get(name).copied().unwrap_or_else(|| self.create_tube(name))
+    }
+
     pub(super) fn create_tube(&mut self, name: &TubeName) -> TubeId {
         let id = TubeId(self.next.tube);
         self.next.tube += 1;

@@ -413,26 +413,13 @@ impl Queue {
         self.give_up(job, FailureCause::JobExpired, work);
     }
 
-    /// Like [`Self::put_scheduled`], and records the run's local time.
-    pub(super) fn put_scheduled_in_zone(
-        &mut self,
-        name: &TubeName,
-        (minute, local_minute): (u64, u64),
-        work: &mut Work,
-    ) -> Result<(), MissedRun> {
-        let before = self.last_turn(name);
-        let result = self.put_scheduled(name, minute, work);
-        if self.last_turn(name) != before {
-            self.rule_book.last_local_turns.insert(name.clone(), local_minute);
-        }
-        result
-    }
-
-    /// Puts the job of a scheduled run, unless that run has been applied before.
+    /// Puts the job of a scheduled run, unless that run has been applied before. `local_minute` is its time on the
+    /// clock of the schedule's time zone, if that is to be recorded.
     pub(super) fn put_scheduled(
         &mut self,
         name: &TubeName,
         minute: u64,
+        local_minute: Option<u64>,
         work: &mut Work,
     ) -> Result<(), MissedRun> {
         let Some(persisted) = self.rule_book.of_name(name) else { return Ok(()) };
@@ -441,6 +428,9 @@ impl Queue {
         }
         let rules = Arc::clone(&persisted.rules);
         self.rule_book.set_last_turn(name, minute);
+        if let Some(local_minute) = local_minute {
+            self.rule_book.last_local_turns.insert(name.clone(), local_minute);
+        }
         let tube = self.tube_named(name).ok_or(MissedRun::Skipped)?;
         if self.coalesce(tube, 0, None).is_some() {
             return Err(MissedRun::Merged);

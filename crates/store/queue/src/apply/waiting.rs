@@ -106,9 +106,14 @@ impl Queue {
     }
 
     pub(super) fn serve_within_quota(&mut self, waiter: SessionId, work: &mut Work) {
-        let tubes = self.session(waiter).persisted.watched.len();
-        work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+        self.spend_visit(waiter, work);
         self.serve(waiter, work);
+    }
+
+    /// Charges one move for a session, and one for each tube that it watches.
+    pub(super) fn spend_visit(&self, id: SessionId, work: &mut Work) {
+        let tubes = self.session(id).persisted.watched.len();
+        work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
     }
 
     /// Leaves the remaining waiters to a continuation. Until it finishes, new reserves must wait,
@@ -258,7 +263,7 @@ impl Queue {
         self.next.wait += 1;
         let session = self.sessions.change(&id).expect("an op's session is open");
         session.block(BlockedBy::Reserve { sequence, until });
-        self.tables.add_wait();
+        self.tables.waits += 1;
         self.enqueue_waiter(id);
         let session = self.sessions.get(&id).expect("an op's session is open");
         if let Some(until) = until {
@@ -279,7 +284,7 @@ impl Queue {
         self.set_wait_scope(id, None);
         let session = self.sessions.change(&id).expect("a waiter's session exists");
         session.persisted.blocked_by = BlockedBy::Nothing;
-        self.tables.remove_wait();
+        self.tables.waits -= 1;
         if let Some(until) = until {
             self.deadlines.remove(until, Timer::WaitOver(id));
         }

@@ -40,16 +40,13 @@ impl Queue {
     /// If a checkpoint is in progress.
     pub fn begin_checkpoint(&mut self) {
         assert!(self.checkpoint.is_none(), "a checkpoint is under way already");
-        let mut header = Box::new(self.header());
+        let mut header = self.header();
         if planted::is(Bug::CheckpointLacksHeld) {
             header.lengths.jobs -= self.job_counts.reserved;
         }
-        let head = [Record::Header(header)].into_iter().chain(self.level_record());
-        let head = head.chain(self.lease_records());
         let failed =
             self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
-        let head =
-            head.chain(self.rule_records()).chain(self.transfer_records()).chain(failed).collect();
+        let head = self.head_records(header).chain(failed).collect();
         let has_cold_bytes = self.are_bytes_known && self.level >= Level::COLD_BYTES;
         self.checkpoint = Some(Checkpoint { head, has_cold_bytes });
         self.members.freeze();
@@ -137,7 +134,6 @@ impl Queue {
         }
         let mut header = self.header();
         header.lengths.jobs = jobs.len() as u64;
-        let header = Record::Header(Box::new(header));
         let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.persisted));
         let tubes = self.tubes.iter().flat_map(|(id, tube)| {
             let (persisted, _, shaping, account) = tube.persisted();
@@ -150,11 +146,7 @@ impl Queue {
         let continuations =
             self.continuations.iter().map(|(id, kept)| Record::Continuation(*id, Kept(*kept)));
         let jobs = jobs.into_iter().map(|(id, job)| Record::Job(id, job));
-        std::iter::once(header)
-            .chain(self.level_record())
-            .chain(self.lease_records())
-            .chain(self.rule_records())
-            .chain(self.transfer_records())
+        self.head_records(header)
             .chain(members)
             .chain(tubes)
             .chain(sessions)
@@ -165,20 +157,17 @@ impl Queue {
             .chain(jobs)
     }
 
-    /// The record of the level. Level 1 has none, to match the checkpoints of older versions.
-    fn level_record(&self) -> Option<Record> {
-        (self.level > Level::FIRST).then_some(Record::Level(self.level))
-    }
-
-    fn lease_records(&self) -> impl Iterator<Item = Record> {
+    /// The header, and the records that are not in a table.
+    fn head_records(&self, header: Header) -> impl Iterator<Item = Record> {
+        // Level 1 has no record, to match the checkpoints of older versions.
+        let level = (self.level > Level::FIRST).then_some(Record::Level(self.level));
         let is_recorded = self.level >= Level::EXPIRED_SESSIONS;
         let expired = is_recorded.then(|| Record::ExpiredSessions(self.expired_sessions.clone()));
         let epoch = (self.session_epoch > 0).then_some(Record::SessionEpoch(self.session_epoch));
-        expired.into_iter().chain(epoch)
-    }
-
-    fn transfer_records(&self) -> impl Iterator<Item = Record> {
-        self.transfers.iter().map(|(name, row)| Record::Transfer(name.clone(), row.clone()))
+        let transfers =
+            self.transfers.iter().map(|(name, row)| Record::Transfer(name.clone(), row.clone()));
+        let head = std::iter::once(Record::Header(Box::new(header))).chain(level);
+        head.chain(expired).chain(epoch).chain(self.rule_records()).chain(transfers)
     }
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {

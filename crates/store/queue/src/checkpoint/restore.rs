@@ -3,7 +3,7 @@
 //! Records come from a disk or another member, so they are untrusted. Every invariant that the rest
 //! of the crate relies on is checked here, and a violation is an error, never a panic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use beanpole_protocol::TubeName;
 
@@ -45,11 +45,10 @@ impl Queue {
     ///
     /// If the records are incomplete or inconsistent.
     pub fn restore_within(
-        records: impl Iterator<Item = Record>,
+        mut records: impl Iterator<Item = Record>,
         cold: Box<dyn ColdJobs>,
         limit: HotLimit<'_>,
     ) -> Result<Self, RestoreError> {
-        let mut records = records;
         let Some(Record::Header(header)) = records.next() else {
             return Err(RestoreError::NoHeader);
         };
@@ -83,12 +82,13 @@ impl Queue {
         check_numbers(&header)?;
         loading.end(&mut queue)?;
         queue.derive_tubes()?;
-        queue.derive_members()?;
-        queue.derive_sessions()?;
+        let unfinished = queue.unfinished();
+        queue.derive_members(&unfinished)?;
+        queue.derive_sessions(&unfinished)?;
         queue.derive_cold();
         queue.derive_failures(counted)?;
         queue.derive_jobs()?;
-        queue.derive_waits()?;
+        queue.derive_waits(&unfinished)?;
         queue.check_continuations()?;
         queue.derive_shaping(shaping)?;
         queue.derive_contended();
@@ -204,8 +204,7 @@ impl Queue {
         require(default == Some(&TubeId::DEFAULT), Item::Tube(TubeId::DEFAULT), "is not `default`")
     }
 
-    fn derive_members(&mut self) -> Result<(), RestoreError> {
-        let returning = self.members_returning();
+    fn derive_members(&mut self, unfinished: &Unfinished) -> Result<(), RestoreError> {
         for (id, member) in self.members.iter() {
             let item = Item::Member(*id);
             if let Some(until) = member.persisted.grace_until {
@@ -216,7 +215,7 @@ impl Queue {
                 require(plausible, item, "refers to waiting clients that do not exist")?;
                 let over = member.persisted.state != MemberState::Living;
                 require(
-                    over || returning.contains(id),
+                    over || unfinished.returning.contains(id),
                     item,
                     "has an unfinished release that cannot complete",
                 )?;
@@ -225,7 +224,7 @@ impl Queue {
         Ok(())
     }
 
-    fn derive_sessions(&mut self) -> Result<(), RestoreError> {
+    fn derive_sessions(&mut self, unfinished: &Unfinished) -> Result<(), RestoreError> {
         for (id, _) in self.peers.iter() {
             require(
                 self.sessions.contains(id),
@@ -233,8 +232,6 @@ impl Queue {
                 "has a worker but does not exist",
             )?;
         }
-        let closings = self.sessions_being_ended();
-        let ending = self.incarnations_being_ended();
         for (id, session) in self.sessions.iter() {
             let item = Item::Session(*id);
             let persisted = &session.persisted;
@@ -242,7 +239,7 @@ impl Queue {
             if let Some(connection) = persisted.connection_of(*id) {
                 let member = self.members.change(&connection.member);
                 let member = member.ok_or(contradiction(item, "is of an unknown member"))?;
-                home = Home::of(connection, member.persisted, id.is_leased(), &ending);
+                home = Home::of(connection, member.persisted, id.is_leased(), unfinished);
                 if home == Home::Living && !persisted.closing {
                     member.add(persisted);
                 }
@@ -250,7 +247,7 @@ impl Queue {
             require(home != Home::LeftOver, item, "is orphaned")?;
             if persisted.closing {
                 require(persisted.has_let_go(), item, "is closing but still holds resources")?;
-                let ends = home == Home::Ending || closings.contains(id);
+                let ends = home == Home::Ending || unfinished.closing.contains(id);
                 require(ends, item, "has an unfinished close that cannot complete")?;
                 continue;
             }
@@ -262,7 +259,7 @@ impl Queue {
                     item,
                     "has an id that was never allocated",
                 )?;
-                self.tables.add_kept(lease.kept.len());
+                self.tables.kept_outcomes += lease.kept.len() as u64;
             }
             let distinct: BTreeSet<_> = persisted.watched.iter().collect();
             require(!distinct.is_empty(), item, "watches nothing")?;
@@ -348,15 +345,15 @@ impl Queue {
         Ok(())
     }
 
-    fn derive_waits(&mut self) -> Result<(), RestoreError> {
-        let kicking = self.sessions_kicking();
+    fn derive_waits(&mut self, unfinished: &Unfinished) -> Result<(), RestoreError> {
         let mut sequences = BTreeSet::new();
         for (id, session) in self.sessions.iter() {
             let item = Item::Session(*id);
             let (sequence, until) = match session.persisted.blocked_by {
                 BlockedBy::Nothing => continue,
                 BlockedBy::Kick => {
-                    require(kicking.contains(id), item, "refers to a kick that does not exist")?;
+                    let is_kicking = unfinished.kicking.contains(id);
+                    require(is_kicking, item, "refers to a kick that does not exist")?;
                     continue;
                 }
                 BlockedBy::Reserve { sequence, until } => (sequence, until),
@@ -369,7 +366,7 @@ impl Queue {
             require(sequences.insert(sequence), item, "has a duplicate wait sequence number")?;
             let has_overdue = session.reserved.iter().any(|(_, job)| self.job(*job).is_overdue());
             require(!has_overdue, item, "waits although it has an overdue job")?;
-            self.tables.add_wait();
+            self.tables.waits += 1;
             if let Some(until) = until {
                 self.deadlines.add(until, Timer::WaitOver(*id));
             }
@@ -463,58 +460,38 @@ impl Queue {
         Ok(())
     }
 
-    fn sessions_being_ended(&self) -> BTreeSet<SessionId> {
-        let session = |kept: &Continuation| match kept {
-            Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
-                Some(*session)
-            }
-            _ => None,
-        };
-        self.continuations.iter().filter_map(|(_, kept)| session(kept)).collect()
-    }
-
-    /// For each member, the last incarnation whose sessions are being ended, or detached.
-    fn incarnations_being_ended(&self) -> EndingIncarnations {
-        let mut ending = EndingIncarnations::default();
-        for (_, kept) in self.continuations.iter() {
-            let (ending, member, last) = match kept {
+    fn unfinished(&self) -> Unfinished {
+        let mut found = Unfinished::default();
+        for (_, continuation) in self.continuations.iter() {
+            match *continuation {
+                Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
+                    found.closing.insert(session);
+                }
+                Continuation::Kick { session, .. } => _ = found.kicking.insert(session),
+                Continuation::Return { member } => _ = found.returning.insert(member),
                 Continuation::EndIncarnations { member, last } => {
-                    (&mut ending.sessions, member, last)
+                    found.ending.insert((member, last));
                 }
                 Continuation::DetachIncarnations { member, last } => {
-                    (&mut ending.leased, member, last)
+                    found.detaching.insert((member, last));
                 }
-                _ => continue,
-            };
-            let greatest: &mut Incarnation = ending.entry(*member).or_default();
-            *greatest = (*greatest).max(*last);
+                Continuation::Serve | Continuation::Abandon { .. } => {}
+            }
         }
-        ending
-    }
-
-    fn members_returning(&self) -> BTreeSet<MemberId> {
-        let member = |kept: &Continuation| match kept {
-            Continuation::Return { member } => Some(*member),
-            _ => None,
-        };
-        self.continuations.iter().filter_map(|(_, kept)| member(kept)).collect()
-    }
-
-    fn sessions_kicking(&self) -> BTreeSet<SessionId> {
-        let session = |kept: &Continuation| match kept {
-            Continuation::Kick { session, .. } => Some(*session),
-            _ => None,
-        };
-        self.continuations.iter().filter_map(|(_, kept)| session(kept)).collect()
+        found
     }
 }
 
-/// For each member, the last incarnation whose sessions are being ended, or whose leased sessions are
-/// being detached.
+/// What the continuations have yet to finish.
 #[derive(Default)]
-struct EndingIncarnations {
-    sessions: BTreeMap<MemberId, Incarnation>,
-    leased: BTreeMap<MemberId, Incarnation>,
+struct Unfinished {
+    closing: BTreeSet<SessionId>,
+    kicking: BTreeSet<SessionId>,
+    returning: BTreeSet<MemberId>,
+    /// The sessions of a member are being ended, up to and including an incarnation.
+    ending: BTreeSet<(MemberId, Incarnation)>,
+    /// The same for leased sessions, which are being detached.
+    detaching: BTreeSet<(MemberId, Incarnation)>,
 }
 
 /// The status of the incarnation that a session's connection belongs to.
@@ -536,14 +513,15 @@ impl Home {
         connection: SessionId,
         persisted: PersistedMember,
         is_leased: bool,
-        ended: &EndingIncarnations,
+        unfinished: &Unfinished,
     ) -> Self {
-        let incarnation = connection.incarnation;
+        let SessionId { member, incarnation, .. } = connection;
         if persisted.is_alive(incarnation) {
             return Self::Living;
         }
-        let ending = if is_leased { &ended.leased } else { &ended.sessions };
-        let is_ending = ending.get(&connection.member).is_some_and(|last| incarnation <= *last);
+        let ending = if is_leased { &unfinished.detaching } else { &unfinished.ending };
+        let is_ending =
+            ending.range((member, incarnation)..).next().is_some_and(|it| it.0 == member);
         let is_graced = !is_leased && persisted.grace_until.is_some();
         if incarnation <= persisted.incarnation
             && (is_ending || is_graced && incarnation < persisted.incarnation)

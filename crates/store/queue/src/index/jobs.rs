@@ -47,16 +47,6 @@ impl Queue {
         self.tube(tube).first(Order::Ready).map(|(_, job)| job)
     }
 
-    /// The tube's delayed job that becomes ready first.
-    pub(crate) fn first_delayed(&self, tube: TubeId) -> Option<JobId> {
-        self.tube(tube).first(Order::Delayed).map(|(_, job)| job)
-    }
-
-    /// The tube's job that was buried first, with its burial sequence number.
-    pub(crate) fn first_buried(&self, tube: TubeId) -> Option<(u64, JobId)> {
-        self.tube(tube).first(Order::Buried)
-    }
-
     /// Replaces the failure record of a hot job, and returns the old one. The new one is dropped if the job is back
     /// in service in its original tube.
     pub(crate) fn set_failure(

@@ -182,7 +182,9 @@ impl CredentialsChange {
 impl CredentialBook {
     /// The book after `change`; `None` if it is for another version, or the book would be too large.
     pub fn after(&self, change: &CredentialsChange) -> Option<Self> {
-        self.accepts(change).then(|| self.overwritten(change))
+        let mut book = self.accepts(change).then(|| self.clone())?;
+        book.overwrite(change);
+        Some(book)
     }
 
     /// Like [`Self::after`], in place.
@@ -190,13 +192,6 @@ impl CredentialBook {
         if self.accepts(change) {
             self.overwrite(change);
         }
-    }
-
-    /// The book after `change`, whatever its version: a damaged log may have lost earlier ones.
-    pub(crate) fn overwritten(&self, change: &CredentialsChange) -> Self {
-        let mut book = self.clone();
-        book.overwrite(change);
-        book
     }
 
     fn accepts(&self, change: &CredentialsChange) -> bool {
@@ -211,7 +206,8 @@ impl CredentialBook {
         change.version == self.version && length <= CREDENTIALS_MAX + spare
     }
 
-    fn overwrite(&mut self, change: &CredentialsChange) {
+    /// Applies `change` whatever its version: a damaged log may have lost earlier ones.
+    pub(crate) fn overwrite(&mut self, change: &CredentialsChange) {
         for (name, entry) in &change.entries {
             match entry {
                 Some(entry) => self.entries.insert(name.clone(), entry.clone()),

@@ -176,6 +176,16 @@ pub enum Part {
 }
 
 impl Part {
+    /// The action, if the part is an operator's change of jobs or tubes.
+    pub(crate) fn operator_action(&self) -> Option<&OperatorAction> {
+        match self {
+            Self::Operator { action, .. }
+            | Self::OperatorIf { action, .. }
+            | Self::OperatorBy { action, .. } => Some(action),
+            _ => None,
+        }
+    }
+
     /// The first level at which all members can read the part. It may not be in the log before.
     pub fn level(&self) -> Level {
         match self {

@@ -3,33 +3,12 @@
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
+use beanpole_protocol::admin::JobState as JobStateName;
 use beanpole_protocol::{CommandName, TubeName};
 use bytes::Bytes;
 
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::state::{Job, JobState, Order, Queue, Tube, Waiter, firsts_of_incarnations};
-
-/// The state of a job, by name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant is the state of that name")]
-pub enum JobStateName {
-    Ready,
-    Reserved,
-    Delayed,
-    Buried,
-}
-
-impl JobStateName {
-    /// Its name in the reply to `stats-job`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ready => "ready",
-            Self::Reserved => "reserved",
-            Self::Delayed => "delayed",
-            Self::Buried => "buried",
-        }
-    }
-}
 
 /// The queue's part of the reply to `stats-job`. Times are whole seconds, rounded down.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,17 +63,22 @@ impl Queue {
 
     /// `peek-ready`: the job of the used tube that a reserve would take. Pauses do not matter.
     pub fn peek_ready(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
-        self.peek(self.first_ready(*self.tube_ids.get(used)?)?)
+        self.peek_first(used, Order::Ready)
     }
 
     /// `peek-delayed`: the delayed job of the used tube that becomes ready first.
     pub fn peek_delayed(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
-        self.peek(self.first_delayed(*self.tube_ids.get(used)?)?)
+        self.peek_first(used, Order::Delayed)
     }
 
     /// `peek-buried`: the job of the used tube that was buried first.
     pub fn peek_buried(&self, used: &TubeName) -> Option<(JobId, Option<Bytes>)> {
-        self.peek(self.first_buried(*self.tube_ids.get(used)?)?.1)
+        self.peek_first(used, Order::Buried)
+    }
+
+    fn peek_first(&self, used: &TubeName, order: Order) -> Option<(JobId, Option<Bytes>)> {
+        let (_, job) = self.tube(*self.tube_ids.get(used)?).first(order)?;
+        self.peek(job)
     }
 
     /// `stats-job` at the time `now`, which must not be before the state's clock.
@@ -116,16 +100,16 @@ impl Queue {
 
     /// Like [`Self::job_stats`], for a job that the caller has already found.
     pub fn stats_of_job(&self, id: JobId, job: &Job, now: LogicalTime) -> JobStats {
-        let (state, end) = match job.state {
-            JobState::Ready { .. } => (JobStateName::Ready, None),
-            JobState::Reserved { deadline, .. } => (JobStateName::Reserved, Some(deadline)),
-            JobState::Delayed { until } => (JobStateName::Delayed, Some(until)),
-            JobState::Buried { .. } => (JobStateName::Buried, None),
+        let end = match job.state {
+            JobState::Reserved { deadline: end, .. } | JobState::Delayed { until: end } => {
+                Some(end)
+            }
+            JobState::Ready { .. } | JobState::Buried { .. } => None,
         };
         JobStats {
             id,
-            tube: self.tube(job.tube).persisted.name.clone(),
-            state,
+            tube: self.tube_of(job).clone(),
+            state: job.state_name(),
             pri: job.priority,
             age: now.since(job.created).as_secs(),
             delay: job.delay,
@@ -153,8 +137,7 @@ impl Queue {
 
     /// Like [`Self::tube_stats`], but a pool counts only the jobs of its own tube.
     pub fn own_tube_stats(&self, name: &TubeName, now: LogicalTime) -> Option<TubeStats> {
-        let id = *self.tube_ids.get(name)?;
-        Some(self.stats_of(id, self.tube(id), now))
+        Some(self.stats_of_tube(*self.tube_ids.get(name)?, now))
     }
 
     /// The statistics of all tubes whose ids are greater than `last`, in order of their ids.
@@ -217,13 +200,7 @@ impl Queue {
 
     /// `list-tube-used`.
     pub fn tube_used(&self, session: SessionId) -> TubeName {
-        self.tube(self.used(session)).persisted.name.clone()
-    }
-
-    /// The tube that a session uses, or `default` if the session is not open yet.
-    fn used(&self, session: SessionId) -> TubeId {
-        let session = self.sessions.get(&self.session_of(session));
-        session.map_or(TubeId::DEFAULT, |session| session.persisted.used)
+        self.used_tube(session).persisted.name.clone()
     }
 
     /// Counts the tube's waiters of live incarnations. This is computed on demand, because a new
@@ -261,20 +238,8 @@ pub struct Counters {
 impl Queue {
     /// The global statistics. The cost does not depend on the number of jobs, tubes or sessions.
     pub fn counters(&self) -> Counters {
-        let mut counters = self.totals_and_jobs();
-        counters.current_tubes = self.tubes.len() as u64;
-        for (_, member) in self.members.iter() {
-            counters.current_connections += member.sessions;
-            counters.current_producers += member.producers;
-            counters.current_workers += member.workers;
-            counters.current_waiting += member.waiters.len() as u64;
-        }
-        counters
-    }
-
-    fn totals_and_jobs(&self) -> Counters {
         let (totals, jobs) = (&self.totals, &self.job_counts);
-        Counters {
+        let mut counters = Counters {
             current_jobs_urgent: jobs.urgent,
             current_jobs_ready: jobs.ready,
             current_jobs_reserved: jobs.reserved,
@@ -283,8 +248,16 @@ impl Queue {
             commands: totals.by_command(),
             job_timeouts: totals.job_timeouts,
             total_jobs: totals.jobs,
+            current_tubes: self.tubes.len() as u64,
             total_connections: totals.connections,
             ..Counters::default()
+        };
+        for (_, member) in self.members.iter() {
+            counters.current_connections += member.sessions;
+            counters.current_producers += member.producers;
+            counters.current_workers += member.workers;
+            counters.current_waiting += member.waiters.len() as u64;
         }
+        counters
     }
 }

@@ -193,7 +193,7 @@ impl JobWalk {
         Some(match &self.at {
             Position::Over => return None,
             Position::Tube { name, order, behind: (key, id) } => {
-                format!("{}:{key}:{}:{last}:{name}", word(*order), id.0)
+                format!("{}:{key}:{}:{last}:{name}", state_of(*order).as_str(), id.0)
             }
             Position::Reserved { session, behind: (deadline, id) } => {
                 let SessionId { member, incarnation, connection } = session;
@@ -393,14 +393,6 @@ fn state_of(order: Order) -> Selected {
     }
 }
 
-fn word(order: Order) -> &'static str {
-    match order {
-        Order::Ready => "ready",
-        Order::Delayed => "delayed",
-        Order::Buried => "buried",
-    }
-}
-
 /// Parses a cursor from [`JobWalk::next`].
 fn position_of(text: &str) -> Option<(Position, JobId)> {
     let n = |number: &str| number.parse::<u64>().ok();
@@ -417,7 +409,7 @@ fn position_of(text: &str) -> Option<(Position, JobId)> {
         }
         [order, key, id, last, name] => {
             let orders = [Order::Ready, Order::Delayed, Order::Buried];
-            let order = orders.into_iter().find(|it| word(*it) == order)?;
+            let order = orders.into_iter().find(|it| state_of(*it).as_str() == order)?;
             let name = TubeName::new(name.as_bytes()).ok()?;
             let behind = (n(key)?, JobId(n(id)?));
             (Position::Tube { name, order, behind }, JobId(n(last)?))

@@ -217,19 +217,12 @@ impl Remains {
             _ => None,
         };
         for part in &batch.parts {
-            match part {
-                Part::Ops { ops, .. } => self.deleted.extend(ops.iter().filter_map(deleted)),
-                Part::Operator { action, .. }
-                | Part::OperatorIf { action, .. }
-                | Part::OperatorBy { action, .. }
-                    if matches!(
-                        action,
-                        OperatorAction::Delete { .. } | OperatorAction::Put { .. }
-                    ) =>
-                {
-                    self.deleted.extend(action.jobs().iter().map(|job| job.0));
-                }
-                _ => {}
+            if let Part::Ops { ops, .. } = part {
+                self.deleted.extend(ops.iter().filter_map(deleted));
+            } else if let Some(action) = part.operator_action()
+                && matches!(action, OperatorAction::Delete { .. } | OperatorAction::Put { .. })
+            {
+                self.deleted.extend(action.jobs().iter().map(|job| job.0));
             }
         }
     }
@@ -248,7 +241,7 @@ impl Remains {
         for part in &batch.parts {
             match part {
                 Part::Credentials(change) if change.version >= self.credentials.version => {
-                    self.credentials = self.credentials.overwritten(change);
+                    self.credentials.overwrite(change);
                 }
                 Part::Rules { pattern, rules, minute } => {
                     self.has_logged_rules = true;

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::table::Recorded;
 use crate::ids::{Incarnation, LogicalTime, MemberId, SessionId, TubeId};
 
 /// A continuation, in order of beginning.
@@ -48,12 +47,4 @@ pub(crate) enum KickFrom {
     Buried { last: u64 },
     /// Delayed jobs, the soonest first.
     Delayed,
-}
-
-impl Recorded for Continuation {
-    type Persisted = Self;
-
-    fn persisted(&self) -> Self {
-        *self
-    }
 }

@@ -200,22 +200,6 @@ impl TableCounts {
         self.names_bytes -= name_bytes(tube);
     }
 
-    pub(crate) fn add_wait(&mut self) {
-        self.waits += 1;
-    }
-
-    pub(crate) fn remove_wait(&mut self) {
-        self.waits -= 1;
-    }
-
-    pub(crate) fn add_kept(&mut self, outcomes: usize) {
-        self.kept_outcomes += outcomes as u64;
-    }
-
-    pub(crate) fn remove_kept(&mut self, outcomes: usize) {
-        self.kept_outcomes -= outcomes as u64;
-    }
-
     pub(crate) fn add_waiter(&mut self, tube: &mut Tube, waiter: Waiter) {
         self.tubes_waited_for += u64::from(tube.waiters.is_empty());
         self.waiters += u64::from(tube.waiters.insert(waiter));

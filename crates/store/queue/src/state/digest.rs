@@ -26,13 +26,7 @@ impl Queue {
     /// A hash of the whole state, which is equal for states with the same records. It reads every
     /// job, so it is only for tests and checks.
     pub fn digest(&self) -> u64 {
-        let mut digest = OFFSET_BASIS;
-        for record in self.records() {
-            let bytes = postcard::to_stdvec(&record).expect("a record has an encoding");
-            for byte in bytes {
-                digest = (digest ^ u64::from(byte)).wrapping_mul(PRIME);
-            }
-        }
-        digest
+        let encode = |record| postcard::to_stdvec(&record).expect("a record has an encoding");
+        of_bytes(self.records().flat_map(encode))
     }
 }

@@ -7,7 +7,6 @@ use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::FailureReason;
 use serde::{Deserialize, Serialize};
 
-use super::table::Recorded;
 use crate::ids::{JobId, LogicalTime, TubeId};
 use crate::ops::peer::Peer;
 
@@ -100,14 +99,6 @@ pub enum Fate {
     Buried,
     /// It is moved to this dead-letter tube.
     MovedTo(TubeName),
-}
-
-impl Recorded for Arc<Peer> {
-    type Persisted = Self;
-
-    fn persisted(&self) -> Self {
-        Arc::clone(self)
-    }
 }
 
 /// Jobs that have a failure record, are not reserved, and are counted together.

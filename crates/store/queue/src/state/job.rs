@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::failure::{Failure, FailureGroup};
-use super::table::Recorded;
 use crate::ids::{LogicalTime, SessionId, TubeId};
 
 /// Ready jobs with a priority below this are urgent (protocol.txt, `stats`).
@@ -336,14 +335,6 @@ impl Job {
                 Body::Here(bytes) => bytes.len() as u64,
                 Body::Cold(_) => 0,
             }
-    }
-}
-
-impl Recorded for Job {
-    type Persisted = Self;
-
-    fn persisted(&self) -> Self {
-        self.clone()
     }
 }
 

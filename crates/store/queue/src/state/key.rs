@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::table::Recorded;
 use crate::ids::{JobId, LogicalTime};
 
 /// The hash of a key.
@@ -25,11 +24,3 @@ pub struct PersistedKey {
 
 /// Keys in the order of their puts.
 pub(crate) type KeyOrder = BTreeMap<u64, KeyHash>;
-
-impl Recorded for PersistedKey {
-    type Persisted = Self;
-
-    fn persisted(&self) -> Self {
-        *self
-    }
-}

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use super::cold::Order;
 use super::line::Line;
 use super::shaping::{CurrentJobs, Rank, Ticket, TubeCounts};
-use super::table::Recorded;
 use super::time_share::{Account, Demand, RunTimes, VirtualClock};
 use super::tube::{Contended, Tube, Waiter};
 use crate::ids::{LogicalTime, TubeId};
@@ -85,14 +84,6 @@ pub(crate) struct Shaped {
     pub(crate) contended_pools: BTreeSet<TubeId>,
     /// Tubes with a rate limit, outside pools.
     pub(crate) contended: Contended,
-}
-
-impl Recorded for WorkScope {
-    type Persisted = Self;
-
-    fn persisted(&self) -> Self {
-        self.clone()
-    }
 }
 
 impl Shaped {

@@ -34,6 +34,15 @@ pub(crate) trait Recorded {
     fn persisted(&self) -> Self::Persisted;
 }
 
+/// An entry that can be cloned has no derived part, and is persisted whole.
+impl<T: Clone> Recorded for T {
+    type Persisted = Self;
+
+    fn persisted(&self) -> Self {
+        self.clone()
+    }
+}
+
 /// An ordered map that intercepts every change, so that a walk sees the state at the freeze.
 #[derive(Debug)]
 pub(crate) struct Table<K, V: Recorded> {
@@ -208,14 +217,6 @@ impl<K: Ord + Copy, F> Walk<K, F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    impl Recorded for u32 {
-        type Persisted = u32;
-
-        fn persisted(&self) -> u32 {
-            *self
-        }
-    }
 
     fn table(entries: impl IntoIterator<Item = (u32, u32)>) -> Table<u32, u32> {
         let mut table = Table::new();
