@@ -5,6 +5,8 @@
 //! for, such as the clusters that run nearby (`neighbors`). A new queue is written to a draft, and takes effect at one
 //! commit point (`exchange`).
 //!
+//! `plan` decides as follows:
+//!
 //! | The host has | `cluster create` | `join` | `restore --address` | `cluster recover` | `member` |
 //! |---|---|---|---|---|---|
 //! | No queue | New keys | The cluster's keys | Restores | Fails | Forms or joins |
