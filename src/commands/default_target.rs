@@ -93,6 +93,10 @@ impl Host {
             .collect()
     }
 
+    pub(super) fn has_member(&self) -> bool {
+        self.places.iter().any(|it| it.is_member)
+    }
+
     /// The first candidate that can be asked. Without one, a directory that may have a server.
     pub(super) fn first(&self) -> Option<Candidate> {
         let found = self.candidates().into_iter().find(|it| *it != Candidate::Unlocated);
@@ -111,15 +115,17 @@ impl Host {
 }
 
 impl Place {
-    /// `None` if no server has been there. `members` are the addresses of the login's cluster.
+    /// `None` if no server has been there, or only a trial restore that has ended. `members` are the addresses of the login's cluster.
     fn read(dir: PathBuf, members: &[String]) -> Option<Self> {
-        let is_member = Layout::has_credentials(&dir);
+        let is_trial = Layout::is_trial(&dir);
+        let is_member = Layout::has_credentials(&dir) && !is_trial;
         let port = read_small_file(&dir.join("port"), PORT_FILE_BYTES_MAX);
         let has_default_port =
             port.is_ok_and(|it| it.bytes == format!("{PORT_DEFAULT}\n").as_bytes());
         let socket = dir.join(SOCKET_NAME);
         let state = match socket.try_exists() {
             Ok(true) if is_member || !is_stale(&socket) => State::Running,
+            Ok(_) if is_trial => return None,
             Ok(_) if is_member || dir.join("identity").exists() => State::Stopped,
             Ok(_) => return None,
             Err(_) => State::Hidden,

@@ -13,7 +13,7 @@ use nix::unistd::{User, geteuid};
 
 use beanpole_protocol::DurationError;
 
-use super::default_target::mark_server;
+use super::default_target::{Host, mark_server};
 use super::error::UsageError;
 use super::exit::{
     EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, data_dir_status, end, failed, print, say, usage,
@@ -22,12 +22,12 @@ use super::{demo, help, image};
 use crate::server::{self, Reexec, RunError};
 use crate::{activation, logging};
 use beanpole_config::{
-    Config, Loaded, NumberError, PathError, Settings, default_data_dir, path_parser,
+    Config, Loaded, NumberError, PORT_DEFAULT, PathError, Settings, default_data_dir, path_parser,
 };
 use beanpole_planted::{self as planted, Bug};
 use beanpole_raft::StartError;
 use beanpole_server::{Address, BindError, ServerError};
-use beanpole_setup::{HostLock, Layout, Service, create_dir};
+use beanpole_setup::{HostLock, Service, create_dir};
 use beanpole_system::chain::Chain;
 use beanpole_system::{open_files, stderr, task};
 
@@ -165,7 +165,7 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     }
     let is_named = arguments.settings.data_dir.is_some() || arguments.config.is_some();
     image::prepare(&mut loaded.config, is_named)?;
-    if loaded.config.user.is_none() && stands_in_for_unit(arguments, &loaded.config) {
+    if loaded.config.user.is_none() && stands_in_for_unit(&loaded.config) {
         loaded.warnings.push(format!(
             "running as the user {UNIT_USER}, so that the systemd unit can still open the files"
         ));
@@ -206,6 +206,13 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
             )));
         }
         let dir = default_data_dir(address).map_err(usage)?;
+        let has_agents_port = matches!(address, Address::Tcp { port: PORT_DEFAULT, .. });
+        if has_agents_port && !dir.exists() && Host::read(None).has_member() {
+            return Err(usage(
+                "this host is a member of a cluster, and a server without options would begin a second queue. Clients \
+                 reach the cluster through an agent: see docs/deploy/cluster.md. For a separate queue, pass -b DIR",
+            ));
+        }
         create_dir(&dir).map_err(|error| {
             end(data_dir_status(&error), format!("{error}. Pass -b DIR, or --in-memory"))
         })?;
@@ -218,16 +225,13 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
     Ok(())
 }
 
-/// Whether root starts the unit's server by hand, with its configuration and on data that the unit has written.
-fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
+/// Whether root starts a server by hand on data that the unit has written.
+fn stands_in_for_unit(config: &Config) -> bool {
     let is_its_data = |dir: &PathBuf| {
         let owner = dir.join("identity").metadata().ok()?.uid();
         Some(owner == User::from_name(UNIT_USER).ok()??.uid.as_raw())
     };
-    let file = arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok());
     Service::MEMBER.is_available()
-        && file == Layout::default_configs().next()
-        && arguments.settings.data_dir.is_none()
         && config.server.data_dir.as_ref().and_then(is_its_data) == Some(true)
 }
 

@@ -114,6 +114,11 @@ fn a_change_does_not_choose_between_a_local_server_and_a_login() {
     for (machine, name) in [(&laptop, "ann"), (&member, "bob")] {
         machine.output(&format!("login {}", member.invite(&format!("--admin {name}"))));
     }
+    let second_queue = member.run("-p 11300");
+    assert!(
+        second_queue.code == Some(5) && second_queue.stderr.contains("is a member"),
+        "{second_queue:?}"
+    );
     // On a member, the login is to the same cluster.
     member.output("tube put mail a");
     let put = laptop.run("tube put mail b");

@@ -140,12 +140,27 @@ fn the_nightly_backup_does_not_copy_a_trial_restore() {
     let host = member.log_in("--backup nightly");
     host.output("backup --to nightly/ --keep 7");
     let restore = host.on_loopback("restore --trial --newest --from nightly");
-    let _trial = host.serve(&restore, "The trial is running");
+    let mut trial = host.serve(&restore, "The trial is running");
     member.output("tube put mail text");
     let refused = host.run("backup --to nightly/ --keep 7");
     assert!(refused.code == Some(5) && refused.stderr.contains("trial restore"), "{refused:?}");
     assert!(host.run("tube list").stderr.contains("trial restore"));
     assert_eq!(host.json("backup --to nightly/ --keep 7 --profile default")["jobs"], 1);
+    trial.kill();
+    assert_eq!(host.json("backup --to nightly/ --keep 7")["jobs"], 1);
+}
+
+#[test]
+fn the_newest_backup_of_a_replaced_queue_is_named() {
+    let ((lost, _lost), (empty, _empty)) = (Machine::created(""), Machine::created(""));
+    let all = empty.path("all");
+    fs::create_dir(&all).unwrap();
+    lost.output("tube put mail text");
+    for (member, name) in [(&lost, "a"), (&lost, "b"), (&empty, "c")] {
+        member.output(&format!("backup --to {}/{name}", all.display()));
+    }
+    let restored = empty.run("restore --from all --newest --data-dir new");
+    assert!(restored.stderr.contains("all/c is of another queue than all/b"), "{restored:?}");
 }
 
 #[test]

@@ -16,10 +16,14 @@ pub(super) use self::volume::adoption_advice;
 use self::volume::{Volume, mount_points};
 use super::exit::{EXIT_DATA_DIR, Step, end, usage};
 use beanpole_config::Config;
+use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::shell::word;
 
 /// `packaging/image` sets it. The prefix `BEANPOLE_` is for settings.
 const VARIABLE: &str = "IN_BEANPOLE_IMAGE";
+
+/// Where images of beanstalkd usually have their binlog.
+const USUAL_DIRS: [&str; 2] = ["/data", "/var/lib/beanstalkd"];
 
 pub(super) fn is_in_image() -> bool {
     std::env::var_os(VARIABLE).is_some()
@@ -50,6 +54,7 @@ pub(super) fn prepare(config: &mut Config, is_named: bool) -> Step {
     let Some(volume) = volume_of(config) else { return Ok(()) };
     if !is_named && !volume.has_queue() && !volume.has_binlog() {
         refuse_unnamed_binlog(&volume)?;
+        refuse_unused_volume(&volume)?;
     }
     // An unknown user is reported by the server.
     let user = config.user.as_ref().and_then(|name| User::from_name(name).ok()?);
@@ -87,6 +92,24 @@ fn refuse_unnamed_binlog(own: &Volume) -> Step {
          its jobs, add `-b {old}` to the container's command. To leave them behind, add `-b {new}`"
     );
     Err(end(EXIT_DATA_DIR, text))
+}
+
+/// An empty volume at such a path is meant for the jobs. In an anonymous volume, they would end with the container.
+fn refuse_unused_volume(own: &Volume) -> Step {
+    let is_meant_for_jobs = |path: &PathBuf| {
+        USUAL_DIRS.iter().any(|it| path == Path::new(it)) && path != own.path() && is_empty(path)
+    };
+    let Some(unused) = mount_points().into_iter().find(is_meant_for_jobs) else { return Ok(()) };
+    let (unused, own) = (word(unused.display()), word(own.path().display()));
+    let text = format!(
+        "a volume is mounted at {unused}, but the jobs would be stored in {own}. To store them on that volume, add \
+         `-b {unused}` to the container's command. Otherwise add `-b {own}`"
+    );
+    Err(end(EXIT_DATA_DIR, text))
+}
+
+fn is_empty(dir: &Path) -> bool {
+    RealDisk.list(dir).is_ok_and(|names| names.iter().all(|it| it == "lost+found"))
 }
 
 fn why_unusable(volume: &Volume) -> String {

@@ -38,8 +38,9 @@ Rules:
   schedule_body=TEXT          Body of the scheduled job (default: empty)
   schedule_ttr=10m            TTR of the scheduled job (default: 60s)
 
-Each rule comes from the most specific pattern that sets it, and the value off exempts a tube. Only
-expire, coalesce and schedules are not inherited. max_reserved and schedule imply overrun=10m.";
+Each rule comes from the most specific pattern that sets it, and the value off exempts a tube. But
+expire, coalesce and schedules come only from the most specific pattern that matches, which can be a
+wildcard. max_reserved and schedule imply overrun=10m.";
 
 /// Set rules of the tubes that match a pattern
 #[derive(Debug, Args)]

@@ -187,7 +187,7 @@ fn words(text: Option<&str>) -> impl Iterator<Item = &str> {
 pub fn read_recovery_key(argument: &str) -> Result<RecoveryKey, SetupError> {
     let is_literal =
         words(Some(argument)).any(RecoveryKey::is_meant_by) && !Path::new(argument).is_file();
-    let invalid = "invalid recovery key: expected the whole key that `beanpole cluster recovery-key` has printed, a \
+    let invalid = "invalid recovery key: expected the whole key that `cluster recovery-key` has printed, a \
                    readable file that contains it, or - for standard input";
     let text = read_argument(argument, is_literal);
     words(text.as_deref())

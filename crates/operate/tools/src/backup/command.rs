@@ -138,6 +138,6 @@ fn described(note: &BackupNote) -> String {
              this member."
         ),
     };
-    let no_keys = "\nIt contains no keys. For a cluster from `cluster create`, they are included if the member's key files are intact.";
+    let no_keys = "\nIt contains no keys. That is normal for a single server or a manual setup, and otherwise means that key files are damaged.";
     writes + keys.as_deref().unwrap_or(no_keys)
 }

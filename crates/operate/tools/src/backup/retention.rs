@@ -141,17 +141,18 @@ fn modified(path: &Path) -> Option<u64> {
 pub fn newest_in(dir: &Path) -> Result<PathBuf, BackupError> {
     let names = RealDisk.list(dir).map_err(failed("list", dir))?;
     let paths = names.iter().filter(|name| *name != "lost+found").map(|name| dir.join(name));
-    let dated = paths
-        .clone()
-        .filter_map(|path| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path)));
+    let dated =
+        |path: PathBuf| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path, it.cluster));
+    let dated = Vec::from_iter(paths.clone().filter_map(dated));
     let none = |why: String| failed("find the newest backup in", dir)(io::Error::other(why));
-    let (.., newest) = dated.max().ok_or_else(|| none("it has no complete one".to_owned()))?;
-    let has_keys = |path: &Path| note_of(path).is_some_and(|it| it.keys.is_some());
-    if !has_keys(&newest) && paths.clone().any(|it| has_keys(&it)) {
+    let newest = dated.iter().max().ok_or_else(|| none("it has no complete one".to_owned()))?;
+    let (.., newest, cluster) = newest.clone();
+    if let Some((.., earlier, _)) = dated.iter().filter(|(.., other)| *other != cluster).max() {
         say(&format!(
-            "warning: {} has no keys, unlike earlier backups here. It may come from a reinstalled host that was no \
-             member, so compare their jobs with `beanpole backup check`\n",
-            newest.display()
+            "warning: {} is of another queue than {}. Unless it continues a restore of that queue, it lacks those jobs: \
+             compare both with `beanpole backup check`\n",
+            newest.display(),
+            earlier.display()
         ));
     }
     match paths.filter(|it| modified(it) >= modified(&newest)).find(|it| is_unreadable(it)) {
