@@ -60,8 +60,8 @@ pub use self::staging::{
 pub use self::status::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, HoldsBack, LimitStatus,
     LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_ENDING,
-    PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING, Role, ShareStatus,
-    StartStatus,
+    PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_STUCK, PHASE_WAITING, Role,
+    ShareStatus, StartStatus,
 };
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails,

@@ -90,6 +90,33 @@ fn a_hung_disk_is_a_pause_for_clients_of_others() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
+fn a_follower_whose_disk_stays_hung_sends_its_workers_away() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower_beside(leader);
+    let (mut waiting, mut healthy) = (cluster.client(follower), cluster.client(leader));
+    waiting.expect("watch cron", "WATCHING 2");
+    waiting.expect("ignore default", "WATCHING 1");
+    waiting.send(b"reserve\r\n").expect("the member reads");
+    assert!(waiting.is_silent_for(Duration::from_millis(200)));
+    if let Err(why) = cluster.hang(follower) {
+        return left_out(&format!("a disk that hangs: {why}"));
+    }
+    healthy.put("0 0 60", b"other").expect("two members are a quorum");
+    assert!(waiting.is_closed_within(PATIENCE), "{}", cluster.logs());
+    assert_eq!(cluster.status(follower).expect("it answers").phase, "stuck");
+    for command in ["use cron", "watch cron", "ignore default"] {
+        healthy.ask(command).expect("the leader answers");
+    }
+    healthy.put("0 0 60", b"run").expect("the leader answers");
+    healthy.expect_prefix("reserve-with-timeout 5", "RESERVED");
+    cluster.heal();
+    cluster.wait_in_step();
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
 fn a_rolling_restart_is_not_noticed_by_clients_of_other_members() {
     let _alone = alone();
     let mut cluster = cluster_of(3);

@@ -71,7 +71,7 @@ fn undo_takes_only_the_jobs_of_its_action() {
     let (mail, trash) = ("mail", "trash.mail");
     assert_eq!([1, 2, 3, 4, 5, 6].map(&mut tube_of), [trash, mail, mail, trash, trash, trash]);
     assert!(confirm(&undo).contains("Done: 0 jobs"));
-    assert!(ann.get("/act?do=delete&tube=trash.mail").body.contains("This cannot be undone."));
+    assert!(ann.get("/act?do=purge&tube=trash.mail").body.contains("This cannot be undone."));
     let (_other, port) = guarded(dir.path());
     let bob = Visitor::new(port);
     bob.post("/put", "tube=mail&body=x");

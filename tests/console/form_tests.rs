@@ -166,12 +166,35 @@ fn a_deletion_applies_only_to_jobs_as_they_were_confirmed() {
 }
 
 #[test]
+fn only_a_purge_deletes_a_job_from_the_trash() {
+    let mut scene = Scene::new();
+    for _ in 0..2 {
+        put(&mut scene.server, "mail", b"x").expect("a reply");
+    }
+    act(&scene.visitor, "do=delete&job=1");
+    for again in ["do=delete&job=1", "do=delete&tube=trash.mail"] {
+        let reloaded = scene.visitor.get(&format!("/act?{again}"));
+        assert!(reloaded.body.contains("in the trash already"), "{}", reloaded.body);
+        assert_eq!(scene.visitor.post("/act", again).status, 409);
+    }
+    assert!(act(&scene.visitor, "do=delete&job=1&job=2").contains("Done: 1 job"));
+    assert_eq!(scene.stats("stats-tube trash.mail", ["current-jobs-ready"]), ["2"]);
+    for address in ["/job?id=1", "/tube?name=trash.mail"] {
+        let page = scene.visitor.get(address).body;
+        assert!(page.contains(r#"value="purge""#) && !page.contains("=\"delete"), "{page}");
+    }
+    assert!(act(&scene.visitor, "do=purge&tube=trash.mail").contains("Done: 2 jobs"));
+}
+
+#[test]
 fn a_release_takes_a_job_only_from_the_worker_that_had_it_at_the_question() {
     let mut scene = Scene::new();
     put(&mut scene.server, "mail", b"x").expect("a reply");
     let (mut stuck, mut next) = (scene.server.connect(), scene.server.connect());
     stuck.expect_prefix("reserve-job 1", "RESERVED");
-    assert!(scene.visitor.get("/job?id=1").body.contains(r#"value="release""#));
+    for address in ["/job?id=1", "/tube?name=mail&state=reserved"] {
+        assert!(scene.visitor.get(address).body.contains(r#"value="release""#));
+    }
     let [release, other_tab] = [(); 2].map(|()| scene.form("/act?do=release&job=1", "/act"));
     assert!(act(&scene.visitor, &release.to_string()).contains("Done: 1 job"));
     assert_eq!(scene.stats("stats-job 1", ["state", "timeouts"]), ["ready", "0"]);

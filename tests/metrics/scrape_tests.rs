@@ -227,6 +227,8 @@ fn a_disk_that_hangs_shows_while_it_does() {
     }
     cluster.client(0).send(b"put 0 0 10 1\r\nx\r\n").expect("the server reads");
     get_until(port, "/metrics", |metrics| keeps_up(metrics) == Some(0.0));
+    get_until(port, "/readyz", |ready| ready.status == 503 && ready.body.starts_with("stuck"));
     cluster.heal();
     get_until(port, "/metrics", |metrics| keeps_up(metrics) == Some(1.0));
+    get_until(port, "/readyz", |ready| ready.status == 200);
 }

@@ -5,6 +5,7 @@ use std::process::Command;
 use rustix::process::{Signal, geteuid};
 
 use super::scene::Member;
+use crate::console::Form;
 use crate::metrics::{get, send};
 use crate::support::{Machine, PATIENCE, left_out, run_to_end, wait_for_log, wait_until};
 
@@ -89,6 +90,33 @@ fn another_user_can_use_neither_the_link_nor_the_cookie() {
     let cookie = cookie.expect("the link is still unused");
     assert!(ask_as("0", "/tubes", cookie).starts_with("HTTP/1.1 200"));
     assert!(ask_as("65533", "/tubes", cookie).starts_with("HTTP/1.1 403"));
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_bulk_move_goes_on_when_the_member_of_the_console_dies() {
+    const JOBS: usize = 20_000;
+    let first = Member::first("");
+    let (second, third) = (first.invite(""), first.invite(""));
+    let (console, agent) = (first.console("ann"), first.agent("app"));
+    let (ann, mut client) = (console.log_in(), agent.connect());
+    for _ in 0..JOBS / 1000 {
+        client.send("put 0 0 60 1\r\nx\r\n".repeat(1000).as_bytes()).unwrap();
+        (0..1000).for_each(|_| assert!(client.reply_line().unwrap().starts_with("INSERTED")));
+    }
+    let log = wait_for_log(|| console.machine.log(), "using the member at ");
+    let mut members = [first, second, third];
+    let used = members.iter_mut().max_by_key(|it| log.rfind(&it.address())).unwrap();
+    let form = Form::of(&ann.get("/act?do=move&tube=default&to=later").body, "/act").to_string();
+    let result = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| ann.result_of("/act", &form));
+        while client.ask("stats-tube later").unwrap() == "NOT_FOUND" && !moving.is_finished() {}
+        used.server.kill();
+        moving.join().unwrap()
+    });
+    assert!(result.contains("Done: "), "{result}");
+    let stats = client.ask("stats-tube later").unwrap();
+    assert!(stats.contains(&format!("current-jobs-ready: {JOBS}\n")), "{stats}");
 }
 
 #[test]

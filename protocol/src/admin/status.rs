@@ -88,6 +88,8 @@ pub const PHASE_REPLAYING: &str = "replaying";
 pub const PHASE_SERVING: &str = "serving";
 /// The phase of a member that cannot reach a majority.
 pub const PHASE_NO_MAJORITY: &str = "no-majority";
+/// The phase of a member whose disk has synced nothing for seconds.
+pub const PHASE_STUCK: &str = "stuck";
 /// The phase that the health check of a stopping process reports.
 pub const PHASE_ENDING: &str = "ending";
 

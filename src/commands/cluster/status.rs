@@ -7,7 +7,7 @@ use crate::commands::exit::say_now;
 use beanpole_admin::attention::relevant;
 use beanpole_admin::table;
 use beanpole_admin::text::{escaped, is_safe};
-use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, Reply, Request};
+use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, PHASE_STUCK, Reply, Request};
 
 /// Show the members, the leader, replication progress, and problems and advice with their fixes
 #[derive(Debug, Args)]
@@ -50,12 +50,14 @@ impl Arguments {
         {
             status.advisories = newer.advisories;
         }
-        let has_quorum = status.phase == PHASE_SERVING
-            && match exchange.member.ask(&Request::Confirm).await {
-                Ok(Reply::Confirmation { is_current }) => is_current,
-                Ok(refusal) => return exchange.show(&refusal),
-                Err(_) => false,
-            };
+        // The problem of a stuck disk says more than a missing quorum.
+        let has_quorum = status.phase == PHASE_STUCK
+            || status.phase == PHASE_SERVING
+                && match exchange.member.ask(&Request::Confirm).await {
+                    Ok(Reply::Confirmation { is_current }) => is_current,
+                    Ok(refusal) => return exchange.show(&refusal),
+                    Err(_) => false,
+                };
         let failure = failure(&status, has_quorum, threshold);
         // A reinstalled host that has not joined again is well too, but says nothing about its cluster.
         let well = match status.members.len() {

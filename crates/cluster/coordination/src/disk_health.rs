@@ -9,6 +9,9 @@ use super::timing::Timing;
 /// does not keep up, whoever leads. Longer election timeouts extend both.
 const SLOW_AFTER: Duration = Duration::from_millis(300);
 
+/// A log that has synced nothing for so long will not resume soon.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
 /// The slowest rate at which a healthy disk writes a large entry, bytes per second: the largest job may take 4 s.
 const WRITE_RATE_MIN: u64 = 16 << 20;
 
@@ -28,6 +31,8 @@ pub enum DiskHealth {
     Slow,
     /// Nothing was synced for so long that this member does not keep up.
     Hung,
+    /// Nothing was synced for so long that this member is not ready.
+    Stuck,
     /// The log waits for free space: this member serves no clients until it has some.
     Full,
 }
@@ -70,6 +75,7 @@ impl DiskWatch {
         let slow_after = SLOW_AFTER + self.extension;
         match stuck_ticks.saturating_sub(self.allowed_ticks) {
             _ if full_ticks >= ticks(FULL_AFTER) => DiskHealth::Full,
+            stuck if stuck >= ticks(STUCK_AFTER + self.extension * 2) => DiskHealth::Stuck,
             stuck if stuck >= ticks(slow_after * 2) => DiskHealth::Hung,
             stuck if stuck >= ticks(slow_after) => DiskHealth::Slow,
             _ => DiskHealth::Well,
@@ -116,6 +122,7 @@ mod tests {
             assert_eq!(after((7, 8, false), DiskHealth::Slow), Some(300));
             assert_eq!(after((7, 8, false), DiskHealth::Hung), Some(600));
             assert_eq!(after((8, 9, false), DiskHealth::Hung), Some(600));
+            assert_eq!(after((7, 8, false), DiskHealth::Stuck), Some(5000));
             assert_eq!(after((7, 8, true), DiskHealth::Full), Some(1000));
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::declaration::Declaration;
 use crate::member::Member;
 use crate::report::{Survey, members};
-use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange};
+use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange, TRASH_PREFIX};
 use beanpole_protocol::{
     INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions, is_off,
     rule_name,
@@ -105,7 +105,9 @@ fn check_exemptions(
         exemptions(&book.iter().map(|(pattern, rules)| (pattern, rules)).collect::<Vec<_>>());
     let mut tables = Vec::new();
     for ((pattern, _), rules) in book.iter().zip(needed) {
-        if declaration.tubes.contains_key(pattern.as_str()) && !rules.is_empty() {
+        // No rule will apply to the trash.
+        let is_trash = pattern.as_str().starts_with(TRASH_PREFIX);
+        if declaration.tubes.contains_key(pattern.as_str()) && !is_trash && !rules.is_empty() {
             let lines =
                 rules.iter().map(|it| format!("{} = {:?}", rule_name(it.key()), it.value()));
             tables.push(format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::journal::Progress;
 use super::state::Console;
-use super::trash::{is_trash, trash_of};
+use super::trash::trash_of;
 use super::undo::Moves;
 use beanpole_protocol::admin::{JobChange, JobChangeRequest, JobSelection, JobState, JobStatus};
 
@@ -17,6 +17,7 @@ pub(super) enum Verb {
     Release,
     Move,
     Copy,
+    /// Moves to the trash, so it is never permanent.
     Delete,
     /// Deletes without the trash, which needs room that a full server lacks.
     Purge,
@@ -53,7 +54,6 @@ impl Verb {
             Self::Move => JobChange::MoveTo(to.to_owned()),
             Self::Copy => JobChange::CopyTo(to.to_owned()),
             Self::Purge => JobChange::Delete,
-            Self::Delete if is_trash(tube) => JobChange::Delete,
             Self::Delete => JobChange::MoveTo(trash_of(tube)),
         }
     }
@@ -107,15 +107,4 @@ pub(super) async fn carry_out(
         }
     };
     console.journal.end(number, end, moves);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn deleted_jobs_go_to_the_trash_and_from_there_for_good() {
-        assert_eq!(Verb::Delete.change("mail", ""), JobChange::MoveTo("trash.mail".to_owned()));
-        assert_eq!(Verb::Delete.change("trash.mail", ""), JobChange::Delete);
-    }
 }

@@ -87,16 +87,22 @@ impl Cluster {
         answered.ok_or_else(|| error.unwrap_or_else(no_member))
     }
 
-    /// Sends a request. It goes to another member only if it has certainly not reached the first.
+    /// Sends a request. It goes to another member only if it has certainly not reached the first, or is a resumable step.
     pub(super) async fn ask(&self, request: &Request) -> Result<Reply, RequestError> {
+        let mut is_repeated = false;
         if let Some(connection) = self.connection(request) {
             match connection.ask(request, None).await {
                 Err(AskError::Nobody { .. }) => {}
+                Err(AskError::Broken { .. }) if is_resumable(request) => is_repeated = true,
                 answer => return Ok(answer?),
             }
         }
         self.look().await?;
-        Ok(self.connection(request).ok_or_else(no_member)?.ask(request, None).await?)
+        let mut reply = self.connection(request).ok_or_else(no_member)?.ask(request, None).await?;
+        if let Reply::JobsChanged(changed) = &mut reply {
+            changed.is_lower_bound |= is_repeated;
+        }
+        Ok(reply)
     }
 
     fn connection(&self, request: &Request) -> Option<Arc<Remote>> {
@@ -108,6 +114,12 @@ impl Cluster {
             _ => Some(Arc::clone(shared)),
         }
     }
+}
+
+/// Whether this is a step of a bulk change whose cursor keeps a repetition from changing a job twice.
+fn is_resumable(request: &Request) -> bool {
+    let has_cursor = matches!(request, Request::ChangeJobs(step) if step.after.is_some());
+    has_cursor && request.properties().is_repeatable
 }
 
 async fn summary_of(

@@ -33,7 +33,7 @@ pub(super) struct Action {
     pub(super) expected: u64,
     pub(super) progress: Progress,
     pub(super) is_stopping: bool,
-    /// The leader has changed during a step, so there may be more than `jobs`.
+    /// A member has failed during a step, so there may be more than `jobs`.
     pub(super) is_lower_bound: bool,
     /// The jobs that it has moved, if it can be undone.
     pub(super) moves: Option<Arc<Moves>>,

@@ -8,7 +8,7 @@ pub(super) fn trash_of(tube: &str) -> String {
     format!("{TRASH}{}", &tube[..tube.len().min(TUBE_NAME_LENGTH_MAX - TRASH.len())])
 }
 
-/// Whether jobs are deleted from this tube for good.
+/// Whether this tube holds deleted jobs.
 pub(super) fn is_trash(tube: &str) -> bool {
     tube.starts_with(TRASH)
 }

@@ -14,7 +14,8 @@ use super::family::Family;
 use super::tube_copy::TubeCopy;
 use super::tubes::Selection;
 use beanpole_protocol::admin::{
-    MetricsSummary, PHASE_ENDING, PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
+    MetricsSummary, PHASE_ENDING, PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_STUCK,
+    PHASE_WAITING,
 };
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::resident_bytes;
@@ -213,6 +214,7 @@ impl Board {
             PHASE_WAITING => ": this node has not joined a cluster yet",
             PHASE_REPLAYING => ": replaying the log, or waiting for a leader",
             PHASE_NO_MAJORITY => ": this member has no quorum",
+            PHASE_STUCK => ": an fsync of the log does not return",
             PHASE_NO_MEMBER => ": none of the members can be reached",
             PHASE_ENDING => ": finishing in-flight commands",
             _ => "",

@@ -89,6 +89,20 @@ impl Question {
 impl Choice {
     /// The groups of a tube and of failed jobs are not counted yet.
     async fn read(visit: &Visit) -> Result<Self, Failure> {
+        let mut choice = Self::of_fields(visit).await?;
+        // A reloaded question finds the jobs in the trash, where its first submission has put them.
+        if choice.verb == Verb::Delete && !choice.groups.is_empty() {
+            choice.groups.retain(|group| !is_trash(&group.selection.tubes));
+            if choice.groups.is_empty() {
+                let text =
+                    "These jobs are in the trash already. Only Purge deletes them permanently.";
+                return Err(Trouble::Refused(text.to_owned()).into());
+            }
+        }
+        Ok(choice)
+    }
+
+    async fn of_fields(visit: &Visit) -> Result<Self, Failure> {
         let fields = &visit.fields;
         let verb = fields.choice("do", &VERBS)?;
         let word = VERBS.iter().find(|(_, own)| *own == verb).map_or("", |(word, _)| word);
@@ -163,8 +177,7 @@ impl Choice {
         !self.groups.is_empty() && self.groups.iter().all(moves) && self.count() <= UNDONE_JOBS_MAX
     }
 
-    /// What must still be true of a job when the change is confirmed. Without the tube, a deletion that is
-    /// submitted twice would find the job in the trash, and delete it permanently.
+    /// What must still be true of a job when the change is confirmed.
     fn precondition(&self, job: &JobStatus) -> String {
         let state = match self.verb {
             // Another worker may have reserved the job since.
@@ -218,7 +231,6 @@ impl Choice {
     }
 
     fn meaning(&self) -> String {
-        let is_for_good = self.groups.iter().any(|group| is_trash(&group.selection.tubes));
         let text = match self.verb {
             Verb::Kick => "The jobs become ready for workers.",
             Verb::Bury => "The jobs are not delivered until they are kicked.",
@@ -233,10 +245,7 @@ impl Choice {
             Verb::Move => "The jobs keep their state, priority, delay and TTR.",
             Verb::Copy => "The copies have the same body, priority, delay and TTR.",
             Verb::Purge => "The jobs are permanently deleted.",
-            Verb::Delete if is_for_good => {
-                "Jobs that are already in the trash are permanently deleted."
-            }
-            Verb::Delete => "The jobs are moved to a trash tube.",
+            Verb::Delete => "The jobs are moved to a trash tube, unless they are in one.",
         };
         let undo = match (&self.scope, self.can_be_undone()) {
             (Scope::Undo(_), _) => "",

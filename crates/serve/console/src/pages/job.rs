@@ -27,6 +27,7 @@ struct Page {
     arguments: JobArguments,
     body: String,
     is_cut: bool,
+    is_trash: bool,
     how_trashed: Option<String>,
 }
 
@@ -60,6 +61,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         arguments: JobArguments::of(body).unwrap_or_default(),
         body: text,
         is_cut: (body.len() as u64) < details.job.bytes,
+        is_trash: is_trash(&details.job.tube),
         details,
         how_trashed,
     };
@@ -74,7 +76,7 @@ impl Page {
     fn can_retry(&self) -> bool {
         let job = &self.details.job;
         let has_origin = job.failure.as_ref().is_some_and(|failure| failure.origin.is_some());
-        has_origin && job.state != JobState::Reserved && !is_trash(&job.tube)
+        has_origin && job.state != JobState::Reserved && !self.is_trash
     }
 
     fn figures(&self) -> Vec<(&'static str, String)> {

@@ -10,11 +10,12 @@ use beanpole_coordination::failure_detector::Liveness;
 use beanpole_coordination::lease::{LeaseState, ticks};
 use beanpole_datadir::{CheckpointMade, Start};
 
+use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
     LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY, PHASE_REPLAYING,
-    PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
+    PHASE_SERVING, PHASE_STUCK, Reply, Request, Role, ShareStatus, StartStatus,
 };
 use beanpole_queue::{Counters, Level, Limits};
 use beanpole_system::clock::since_boot;
@@ -171,7 +172,9 @@ impl Cluster {
         // The lease also reads as expired right after startup, before any leader could have renewed
         // it. That is not a lost quorum.
         let is_old = self.lease.tick() > ticks(self.timing.lease);
+        let is_disk_stuck = *self.disk_health.lock() == DiskHealth::Stuck;
         match self.lease.state() {
+            _ if is_disk_stuck => PHASE_STUCK,
             LeaseState::Expired if self.replica.is_open() || is_old => PHASE_NO_MAJORITY,
             _ if self.replica.is_open() && self.level() >= Level::FLOOR => PHASE_SERVING,
             _ => PHASE_REPLAYING,

@@ -226,15 +226,16 @@ impl Pinging {
         let incarnation = cluster.incarnation.signature().incarnation;
         // A follower's neighbor can stay for days, and must not slow down the puts of the other members.
         let is_overfull = cluster.replica.memory().is_over_budget();
-        // With a full disk, commands would block here, while other members could serve the clients.
-        let declines_lease = *cluster.disk_health.lock() == DiskHealth::Full;
+        // Commands would block here, while other members could serve the clients. They could not if all disks are stuck.
+        let disk = *cluster.disk_health.lock();
+        let others_commit = self.applied > cluster.log.synced_index();
+        let declines_lease = disk == DiskHealth::Full || disk == DiskHealth::Stuck && others_commit;
         let sent = cluster.lease.tick();
         if declines_lease {
             if !std::mem::replace(&mut self.is_declining, true) {
                 tracing::warn!(
                     target: "beanpole",
-                    "the log has been blocked on disk space for too long: not serving clients \
-                     until it resumes"
+                    "the log has been blocked for too long: not serving clients until it resumes"
                 );
             }
             self.declined_at = sent;
