@@ -96,8 +96,8 @@ fn the_commands_are_read_with_their_values() {
     for (line, expected) in [
         ("status", "Status(Arguments { fail_on: None })"),
         ("remove 3", "Remove(Remove { member: 3, force: false })"),
-        ("transfer", "Transfer(Transfer { to: None })"),
-        ("transfer 2", "Transfer(Transfer { to: Some(2) })"),
+        ("transfer", "Transfer { to: None }"),
+        ("transfer 2", "Transfer { to: Some(2) }"),
     ] {
         let read = read(&format!("cluster {line} --json --data-dir /srv/x"));
         let Ok(Command::Cluster(arguments)) = read else { panic!("{line}: {read:?}") };
