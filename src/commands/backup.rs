@@ -12,6 +12,9 @@ use super::exit::{Step, failed, keep_files_private, report, say, usage};
 use beanpole_config::path_parser;
 use beanpole_tools::backup;
 
+/// Extensions that promise a compressed file. Such a name would become a directory, which a later upload would miss.
+const COMPRESSED: [&str; 6] = ["gz", "tgz", "bz2", "xz", "zst", "zip"];
+
 /// Back up a running server or member
 #[derive(Debug, Args)]
 #[command(
@@ -90,6 +93,13 @@ impl Arguments {
         }
         let is_series = |name: &[u8]| name.iter().any(u8::is_ascii_digit);
         let is_directory = to.exists() || to.as_os_str().as_encoded_bytes().ends_with(b"/");
+        let is_compressed =
+            to.extension().is_some_and(|end| COMPRESSED.iter().any(|it| end == *it));
+        if is_compressed && !is_directory {
+            return Err(usage(
+                "backup does not compress: end the name with .tar, or pipe the output of --to - into a compressor",
+            ));
+        }
         if self.keep.is_some()
             && !is_directory
             && !is_series(to.file_name().unwrap_or_default().as_encoded_bytes())

@@ -72,6 +72,8 @@ fn a_name_that_ends_in_tar_gets_an_archive() {
     assert!(archive.is_file());
     assert_eq!(json["bytes"], fs::metadata(&archive).unwrap().len());
     assert_eq!(json["jobs"], 1);
+    let packed = run(&["backup"], &[("-b", &data), ("--to", &archive.with_extension("tar.gz"))]);
+    assert!(packed.code == Some(5) && packed.stderr.contains("does not compress"), "{packed:?}");
     assert_eq!(names(scratch.path()), ["data", "jobs.tar"]);
     assert_eq!(run(&["backup"], &[("-b", &data), ("--to", &archive)]).code, Some(1));
 
