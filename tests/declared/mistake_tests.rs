@@ -209,7 +209,7 @@ fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rul
     scene.command(0, "tube set a* max_reserved=");
     wait_until("it follows the rules", PATIENCE, || status().contains(r#"add max_jobs = "off""#));
     let early = host.run("cluster finish-upgrade -b beanpole/member");
-    assert!(early.code != Some(0) && early.stderr.contains("add max_jobs"), "{early:?}");
+    assert!(early.code != Some(0) && early.stdout.contains("add max_jobs"), "{early:?}");
 
     scene.declare(1, &format!("{broad}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
     wait_until("the problem has ended", PATIENCE, || !status().contains("inherit"));

@@ -101,8 +101,10 @@ fn move_fails_without_permission_to_reserve() {
 }
 
 #[test]
-fn move_fails_without_permission_to_peek() {
-    expect_permission_error("put=* work=* look=default", ALL);
+fn move_needs_only_work_at_the_source() {
+    let (from, to) = (Restricted::with_buried("work=*"), Restricted::new(ALL));
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
 }
 
 #[test]
@@ -255,7 +257,7 @@ fn a_busy_source_is_not_taken_for_a_distant_target() {
 fn a_dry_run_needs_no_more_permissions_than_the_move() {
     let (from, to) = (Restricted::with_buried(ALL), Restricted::new("put=mail.* work=mail.*"));
     let ended = from.move_with(&["--to", &to.server.address(), "--dry-run"]);
-    expect(&ended, 0, "job sizes were not checked");
+    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
     assert!(ended.stdout.contains("Would be moved: 2."), "{ended:?}");
 }
 

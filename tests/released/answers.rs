@@ -48,7 +48,10 @@ impl Answers {
         for exchange in exchanges {
             let reply = client.ask(text(&exchange[0]));
             let reply = reply.unwrap_or_else(|error| panic!("{place}: {exchange}: {error}"));
-            let recorded: Vec<_> = text(&exchange[1]).split(' ').collect();
+            // Up to 0.6.0, the permission `work` did not allow this command.
+            let is_workers_peek = place.contains("-worker ") && exchange[0] == "peek-buried";
+            let recorded = if is_workers_peek { "FOUND" } else { text(&exchange[1]) };
+            let recorded: Vec<_> = recorded.split(' ').collect();
             let found: Vec<_> = reply.split(' ').take(recorded.len()).collect();
             assert_eq!(found, recorded, "{place}: {exchange}");
         }

@@ -155,7 +155,12 @@ impl Left {
 
     /// Takes out all jobs, and checks their order.
     fn take_all(&self, host: Host) {
-        let [_, given_out] = self.sections();
+        let [_, mut given_out] = self.sections();
+        // After a restore, ids follow the time, so the recorded one is only the lowest that may come next.
+        if self.name.ends_with("backup") {
+            let (before, id) = given_out.trim_end().rsplit_once(' ').expect("it ends with an id");
+            given_out = format!("{before} <{id}..{}>\n", 1_u64 << 53);
+        }
         converse(&self.name, &given_out, host).unwrap_or_else(|what| panic!("{what}"));
     }
 

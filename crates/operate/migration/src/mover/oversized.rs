@@ -48,6 +48,7 @@ impl SizeCheck {
         tubes: &[TubeName],
         jobs: u64,
     ) -> Result<Self, MoveError> {
+        // A member of 0.6.0 refuses `stats` without `look`.
         let Some(target) = to.permitted_fields(&Command::Stats)? else {
             stderr::print(
                 "warning: job sizes were not checked, because reading the target's size limit (-z) needs the \
