@@ -77,11 +77,17 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value} is not a string"))
 }
 
+/// Earlier releases skipped 2^32 ids in a restore. Now the ids of new jobs follow the time, and so are higher.
+fn is_later_id_after_restore(recorded: &Value, found: &Value) -> bool {
+    recorded.as_u64() > Some(1 << 32) && found.as_u64() > recorded.as_u64()
+}
+
 /// The first place where `found` differs from `recorded`. Objects may have more keys.
 fn difference(recorded: &Value, found: &Value) -> Option<String> {
     match (recorded, found) {
         (Value::Object(recorded), Value::Object(found)) => {
             recorded.iter().find_map(|(key, recorded)| match found.get(key) {
+                Some(found) if key == "id" && is_later_id_after_restore(recorded, found) => None,
                 Some(found) => difference(recorded, found).map(|it| format!(".{key}{it}")),
                 None => Some(format!(".{key} is missing")),
             })
