@@ -10,6 +10,9 @@ use crate::support::{Client, left_out, run_to_end};
 /// Without the time zone database, a server cannot tell when a schedule has run.
 const ZONE_FILE: &str = "/usr/share/zoneinfo/Europe/Berlin";
 
+/// Earlier releases skipped so many ids in a restore. Now the ids of new jobs follow the time, and so are higher.
+pub(super) const SKIPPED_IDS: u64 = 1 << 32;
+
 /// The steps of a scene, and the secrets of its tokens and invitations.
 pub(super) struct Answers {
     name: String,
@@ -77,9 +80,8 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value} is not a string"))
 }
 
-/// Earlier releases skipped 2^32 ids in a restore. Now the ids of new jobs follow the time, and so are higher.
 fn is_later_id_after_restore(recorded: &Value, found: &Value) -> bool {
-    recorded.as_u64() > Some(1 << 32) && found.as_u64() > recorded.as_u64()
+    recorded.as_u64() > Some(SKIPPED_IDS) && found.as_u64() > recorded.as_u64()
 }
 
 /// The first place where `found` differs from `recorded`. Objects may have more keys.

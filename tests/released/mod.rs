@@ -16,6 +16,7 @@ mod old_program_tests;
 mod opening_tests;
 mod rotated_tests;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -24,11 +25,12 @@ use std::thread;
 use std::time::Duration;
 
 use flate2::read::GzDecoder;
+use serde_json::Value;
 use tempfile::TempDir;
 
-use self::answers::Answers;
+use self::answers::{Answers, SKIPPED_IDS};
 use crate::conformance::converse;
-use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now};
+use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now, run_to_end};
 
 /// The level and data format of this build.
 const NEWEST: u32 = 7;
@@ -156,12 +158,26 @@ impl Left {
     /// Takes out all jobs, and checks their order.
     fn take_all(&self, host: Host) {
         let [_, mut given_out] = self.sections();
-        // After a restore, ids follow the time, so the recorded one is only the lowest that may come next.
         if self.name.ends_with("backup") {
-            let (before, id) = given_out.trim_end().rsplit_once(' ').expect("it ends with an id");
-            given_out = format!("{before} <{id}..{}>\n", 1_u64 << 53);
+            given_out = self.with_restored_ids(given_out);
         }
         converse(&self.name, &given_out, host).unwrap_or_else(|what| panic!("{what}"));
+    }
+
+    /// Gives the jobs that were put after the restore their real ids. The recorded next id becomes a lower bound.
+    fn with_restored_ids(&self, mut transcript: String) -> String {
+        let listing = run_to_end(&mut self.command("tube jobs * --sort id --json"));
+        let listing: Value = serde_json::from_str(&listing.expect("it ends").stdout).expect("JSON");
+        let jobs = listing["jobs"].as_array().expect("a list of jobs");
+        let real = jobs.iter().filter_map(|job| job["id"].as_u64()).filter(|id| *id > SKIPPED_IDS);
+        let deleted =
+            transcript.lines().filter_map(|it| it.strip_prefix("1> delete ")?.parse().ok());
+        let recorded: BTreeSet<u64> = deleted.filter(|id| *id > SKIPPED_IDS).collect();
+        for (recorded, real) in recorded.into_iter().zip(real) {
+            transcript = transcript.replace(&recorded.to_string(), &real.to_string());
+        }
+        let (before, next) = transcript.trim_end().rsplit_once(' ').expect("it ends with an id");
+        format!("{before} <{next}..{}>\n", 1_u64 << 53)
     }
 
     /// The transcript that reads all jobs and tubes, and the one that reserves all jobs in order and checks the
