@@ -5,7 +5,7 @@
 // `put` puts each line of its input as a job, and repeats it when the server has it. `work` says of
 // each job that it holds it, deletes it, and says so; it ends with the job `end`.
 
-const Jackd = require('jackd')
+const { JackdClient } = require('jackd')
 const readline = require('node:readline')
 
 async function put (queue) {
@@ -21,7 +21,7 @@ async function work (queue) {
   await queue.ignore('default')
   for (;;) {
     const { id, payload } = await queue.reserve()
-    if (payload.toString() === 'end') return await queue.delete(id)
+    if (payload === 'end') return await queue.delete(id)
     process.stdout.write(`held ${payload} ${id}\n`)
     await queue.delete(id)
     process.stdout.write(`deleted ${payload} ${id}\n`)
@@ -29,8 +29,7 @@ async function work (queue) {
 }
 
 async function main (role, port) {
-  const queue = new Jackd()
-  await queue.connect({ host: '127.0.0.1', port: Number(port) })
+  const queue = new JackdClient({ host: '127.0.0.1', port: Number(port), autoReconnect: false })
   await { put, work }[role](queue)
   await queue.quit()
 }

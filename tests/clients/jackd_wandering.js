@@ -6,7 +6,6 @@
 // job that it holds it, deletes it, and says so if the job was still there; it ends with the job `end`.
 
 const readline = require('node:readline')
-const Jackd = require('jackd')
 const { Members } = require('./recipes/jackd_members')
 
 async function prepare (queue) {
@@ -25,7 +24,7 @@ async function put (members) {
 async function work (members) {
   for (;;) {
     const { id, payload } = await reserved(members)
-    if (payload.toString() === 'end') return await isDeleted(members, id)
+    if (payload === 'end') return await isDeleted(members, id)
     process.stdout.write(`held ${payload} ${id}\n`)
     if (await isDeleted(members, id)) process.stdout.write(`deleted ${payload} ${id}\n`)
   }
@@ -53,7 +52,7 @@ async function isDeleted (members, id) {
 }
 
 async function main (role, addresses) {
-  const members = new Members(Jackd, addresses.split(','), prepare)
+  const members = new Members(addresses.split(','), prepare)
   await { put, work }[role](members)
   await members.quit()
 }

@@ -44,7 +44,7 @@ pub(super) const BEANEATER: Library = Library {
 pub(super) const JACKD: Library = Library {
     name: "jackd",
     interpreter: "node",
-    probe: ["-e", "require('jackd')"],
+    probe: ["-e", "new (require('jackd').JackdClient)({ autoconnect: false })"],
     extension: "js",
 };
 

@@ -1,7 +1,10 @@
-// jackd (2 and 3) over several members: goes on at the next one when the connection to one is lost.
+// jackd 4 over several members: goes on at the next one when the connection to one is lost.
 //
 // What was held is not held any more then, and somebody gets the job again: workers have to bear that.
 // A put is made again, and its key keeps it from being a second job.
+
+const { setTimeout: sleep } = require('node:timers/promises')
+const { JackdClient } = require('jackd')
 
 const CONNECT_MS = 1000
 // Longer than any reserve waits. A frozen member is not noticed before.
@@ -10,10 +13,9 @@ const ANSWER_MS = 5000
 const PAUSE_MS = 100
 
 class Members {
-  // Jackd is the library's class: what `require('jackd')` gives in version 2, `default` of that in 3.
   // Addresses are HOST:PORT. `prepare` is given each new client, to use and watch tubes.
-  constructor (Jackd, addresses, prepare) {
-    Object.assign(this, { Jackd, addresses: [...addresses], prepare, queue: new Jackd() })
+  constructor (addresses, prepare) {
+    Object.assign(this, { addresses: [...addresses], prepare, queue: new JackdClient({ autoconnect: false }) })
     this.queue.socket.destroy()
   }
 
@@ -27,7 +29,7 @@ class Members {
       } catch (error) {
         if (!this.queue.socket.destroyed) throw error
         this.addresses.push(this.addresses.shift())
-        await new Promise(resolve => setTimeout(resolve, PAUSE_MS))
+        await sleep(PAUSE_MS)
       }
     }
   }
@@ -40,12 +42,10 @@ class Members {
   }
 
   async connect () {
-    const queue = this.queue = new this.Jackd()
-    queue.socket.setKeepAlive(true)
-    // The socket is destroyed then; an error that nobody listens for would end the process.
-    queue.socket.on('error', () => {})
     const [host, port] = this.addresses[0].split(':')
-    await unlessLost(queue, CONNECT_MS, queue.connect({ host, port: Number(port) }))
+    // The library itself would reconnect only to the same address.
+    const queue = this.queue = new JackdClient({ host, port: Number(port), autoconnect: false, autoReconnect: false })
+    await unlessLost(queue, CONNECT_MS, queue.connect())
     await unlessLost(queue, ANSWER_MS, this.prepare(queue))
   }
 
