@@ -111,7 +111,7 @@ fn ops() -> Vec<Op> {
 }
 
 fn batch(batch: &Batch) -> Vec<u8> {
-    postcard::to_extend(batch, vec![BATCH]).expect("writing to memory does not fail")
+    postcard::to_vec(&(BATCH, batch)).expect("writing to memory does not fail")
 }
 
 fn membership(configs: &[&[u64]]) -> Vec<u8> {
@@ -121,8 +121,7 @@ fn membership(configs: &[&[u64]]) -> Vec<u8> {
     let members: BTreeSet<u64> = sets.iter().flatten().copied().collect();
     let nodes: BTreeMap<u64, String> =
         members.into_iter().map(|id| (id, format!("10.0.0.{id}:11310"))).collect();
-    postcard::to_extend(&(log_id, sets, nodes), vec![MEMBERSHIP])
-        .expect("writing to memory does not fail")
+    postcard::to_vec(&(MEMBERSHIP, log_id, sets, nodes)).expect("writing to memory does not fail")
 }
 
 /// Segments as they are while the log is open.

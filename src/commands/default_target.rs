@@ -244,7 +244,7 @@ mod tests {
                 None => PathBuf::new(),
             };
             let found = (chosen, host.candidates().len(), host.bypassed_member());
-            let bypassed = Some(bypassed.into()).filter(|_| !bypassed.is_empty());
+            let bypassed = (!bypassed.is_empty()).then(|| bypassed.into());
             assert_eq!(found, (first.into(), count, bypassed), "{words}");
         }
     }

@@ -1,6 +1,5 @@
 //! `beanpole member`.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -450,7 +449,7 @@ async fn bootstrap(
     let socket = AdminSocket::bind(dir).map_err(unusable)?;
     let answering = async {
         drop(tokio::join!(port.show(board), socket.run(Arc::new(Waiting(Arc::clone(peers))))));
-        std::future::pending::<Infallible>().await
+        std::future::pending::<!>().await
     };
     tokio::select! {
         joined = joined => joined,

@@ -104,7 +104,8 @@ impl Prepared {
                 say_now(&format!("warning: {error}. The server keeps running."))
             }
             Err(error) => {
-                end(setup_status(&error), &error);
+                // This thread cannot return the status.
+                let _ = end(setup_status(&error), &error);
                 stderr::finish();
                 // Like a crash, this loses nothing.
                 std::process::exit(setup_status(&error).into());

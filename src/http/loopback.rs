@@ -1,6 +1,5 @@
 //! The HTTP port of `beanpole console` and `beanpole monitor`, which only this machine can reach.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -55,7 +54,7 @@ impl LoopbackPort {
                     return Ok(plain(StatusCode::FORBIDDEN, FOREIGN_HOST));
                 }
                 slot.acquire().await;
-                Ok::<_, Infallible>(answer.clone()(request, peer).await)
+                Ok::<_, !>(answer.clone()(request, peer).await)
             });
             if let Err(error) =
                 one_request().serve_connection(TokioIo::new(stream), answering).await

@@ -1,6 +1,5 @@
 //! The HTTP server.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -205,7 +204,7 @@ async fn serve(
         let Some(console) = console else { return Ok(answer(&request, board).await) };
         let user = (console.has_link() && is_from_here).then(|| owner(peer, own)).flatten();
         let peer = Peer { ip: peer.ip(), is_encrypted, user };
-        Ok::<_, Infallible>(console::answer(console, request, peer).await)
+        Ok::<_, !>(console::answer(console, request, peer).await)
     });
     if let Err(error) = one_request().serve_connection(TokioIo::new(stream), answering).await {
         tracing::debug!(%error, "a request for metrics failed");

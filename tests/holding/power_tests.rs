@@ -25,7 +25,6 @@ fn the_sessions_of_an_agent_that_dies_with_the_leader_end_like_those_of_any_sile
 }
 
 /// The job must return within `seconds` of its reservation, although its tube has `overrun`.
-#[expect(clippy::print_stdout, reason = "the time is the result")]
 fn play(flag: Option<&str>, ttr: u64, seconds: Range<u64>) {
     let mut cluster =
         match Cluster::start_with(ClusterOptions { has_cables: true, ..cluster_options() }) {

@@ -84,7 +84,6 @@ fn a_job_stays_with_its_worker_until_its_ttr_unless_the_worker_is_known_to_be_go
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-#[expect(clippy::print_stdout, reason = "the table is the result")]
 fn print_row(title: &str, cells: impl Iterator<Item = String>) {
     println!("{}", cells.fold(format!("{title:<27}"), |row, cell| format!("{row} | {cell:<17}")));
 }

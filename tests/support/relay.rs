@@ -94,7 +94,7 @@ fn pass(
             thread::sleep(Duration::from_millis(1));
         }
         let less = |left: usize| Some(left.saturating_sub(count));
-        let _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = left.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         if to.write_all(bytes).is_err() {
             break;
         }

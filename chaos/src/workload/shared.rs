@@ -137,7 +137,7 @@ impl Shared {
         let slot_after = |next: u64| next.max(now.0) + interval;
         let next = self
             .next_slot
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(slot_after(next)))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(slot_after(next)))
             .expect("there is always a next slot");
         self.recorder.host.sleep(Moment(next).since(now)).await;
     }

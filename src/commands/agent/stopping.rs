@@ -1,6 +1,5 @@
 //! Turns signals into an agent's drain and stop.
 
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -42,7 +41,7 @@ pub(super) fn stop_requests(
     Ok((Box::pin(async { drain.await.unwrap_or_default() }), Box::pin(stop)))
 }
 
-async fn keep_systemd_waiting() -> Infallible {
+async fn keep_systemd_waiting() -> ! {
     // If another program has sent the signal, as a package upgrade does, systemd would send a second one at a shutdown.
     let status = NotifyState::Status("Draining: waiting for running jobs.");
     drop(sd_notify::notify(&[NotifyState::Stopping, status]));

@@ -78,7 +78,7 @@ fn write_for_ever(
     file_bytes: u64,
     (arrived, changed): &(Mutex<Arrived>, Condvar),
     reporter: &Mutex<Reporter<impl Write>>,
-) -> io::Result<std::convert::Infallible> {
+) -> io::Result<!> {
     let mut memory = Vec::new();
     loop {
         let arrived = arrived.lock().expect(UNPOISONED);

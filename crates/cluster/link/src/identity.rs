@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
@@ -83,7 +83,7 @@ impl Secret {
 
     /// Computes the proof over `parts`, to be sent or to verify one that was received.
     pub(super) fn proof_over(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
-        let mut proof = <Hmac<Sha256> as Mac>::new_from_slice(&self.keys().own)
+        let mut proof = Hmac::<Sha256>::new_from_slice(&self.keys().own)
             .expect("HMAC takes keys of any length");
         parts.iter().for_each(|part| proof.update(part));
         proof

@@ -33,7 +33,8 @@ impl DeclaredAccess {
     ///
     /// The file has no secret.
     pub fn new(peers: Vec<String>, secret_file: PathBuf) -> Result<Self, SetupError> {
-        let piped = Some(Self::read_secret(&secret_file)?).filter(|_| !secret_file.is_file());
+        let secret = Self::read_secret(&secret_file)?;
+        let piped = (!secret_file.is_file()).then_some(secret);
         Ok(Self { peers, secret_file, piped })
     }
 

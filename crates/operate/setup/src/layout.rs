@@ -128,8 +128,7 @@ impl Service {
 
     /// The units of single servers that will start again at the next boot, separated by spaces; `None` if there are none.
     pub fn stopped_but_enabled_servers() -> Option<String> {
-        let single =
-            Some(Self::MEMBER).filter(|_| !configuration::is_created(PACKAGED_CONFIG.as_ref()));
+        let single = (!configuration::is_created(PACKAGED_CONFIG.as_ref())).then_some(Self::MEMBER);
         let units = [Self("beanstalkd.socket"), Self::BEANSTALKD];
         // The init script of a removed package counts as enabled, but has no unit.
         let will_start = |it: &Self| it.is_enabled() && it.is("cat") && !it.is_active();

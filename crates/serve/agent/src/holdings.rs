@@ -4,7 +4,6 @@
 //! polled after it and in its task, because nothing else wakes them when it gets a job.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::task::Poll;
 use std::time::Duration;
@@ -106,7 +105,7 @@ impl Holdings {
     }
 
     /// Once a drain has begun, makes the session forget each job whose time is up, and then releases the drain.
-    pub(super) async fn follow_drain(&self, agent: &Agent, session: &Session) -> Infallible {
+    pub(super) async fn follow_drain(&self, agent: &Agent, session: &Session) -> ! {
         drop(agent.phase.subscribe().wait_for(|it| *it == Phase::Draining).await);
         // Boxed, so that its timers take no memory in the usual case.
         Box::pin(async {
@@ -177,9 +176,9 @@ impl Standing {
 }
 
 /// Gives up the overdue jobs of a worker while its host is silent.
-pub(super) async fn watch_host(socket: &Socket, session: &Session) -> Infallible {
+pub(super) async fn watch_host(socket: &Socket, session: &Session) -> ! {
     if !Liveness::applies_to(socket) {
-        return pending().await;
+        pending::<!>().await;
     }
     loop {
         until(|| session.holds_jobs()).await;

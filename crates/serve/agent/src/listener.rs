@@ -1,6 +1,5 @@
 //! Accepts the connections of client libraries until the agent has drained or is stopped.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -76,7 +75,7 @@ pub fn serve<'a>(
     })
 }
 
-async fn follow_memory(transit: &Arc<Transit>) -> Infallible {
+async fn follow_memory(transit: &Arc<Transit>) -> ! {
     // Both need a thread, which the system might refuse later.
     offload::blocking(|| ()).await;
     tokio::select! {
@@ -142,7 +141,7 @@ impl Port {
         }
     }
 
-    async fn accept(&self, listener: &Listener) -> Infallible {
+    async fn accept(&self, listener: &Listener) -> ! {
         loop {
             let slot = Arc::clone(&self.slots)
                 .acquire_owned()

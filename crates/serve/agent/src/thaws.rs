@@ -1,7 +1,6 @@
 //! Notices that this process was frozen. A client that has left meanwhile may have repeated its keyed put elsewhere, and
 //! the agent cannot know whether the cluster still remembers that key.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -22,7 +21,7 @@ const BACKLOG_TIME: Duration = Duration::from_secs(1);
 pub(super) struct Thaws(Mutex<(Option<Duration>, Option<Duration>)>);
 
 impl Thaws {
-    pub(super) async fn watch(&self) -> Infallible {
+    pub(super) async fn watch(&self) -> ! {
         loop {
             self.tick();
             periodic::next(TICK).await;

@@ -48,8 +48,7 @@ pub fn save(
 ) -> io::Result<()> {
     ring.seal();
     let coverage = ring.is_recording().then(|| (ring.coverage.clone(), ring.blocks.len()));
-    let header =
-        postcard::to_stdvec(&Header { version: VERSION, cluster, history, ring: coverage });
+    let header = postcard::to_vec(&Header { version: VERSION, cluster, history, ring: coverage });
     let blocks = ring.blocks.into_iter().rev().map(|block| block.encode());
     let (mut draft, mut piece) = (DraftFile::create(disk, dir.join(DRAFT))?, Vec::new());
     for payload in [header.map_err(io::Error::other)?].into_iter().chain(blocks) {

@@ -116,7 +116,7 @@ impl TubeCopy {
         }
         let mut slice = Vec::new();
         for tube in tubes {
-            slice = postcard::to_extend(&tube, slice).expect("a vector takes everything");
+            postcard::to_extend(&tube, &mut slice).expect("a vector takes everything");
         }
         slice.shrink_to_fit();
         self.bytes += slice.len() as u64;

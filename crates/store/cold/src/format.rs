@@ -170,15 +170,20 @@ impl Summary {
         }
         let (tops, rest) = bytes.split_at(footer.index_pages as usize * TOP_BYTES);
         let (ranges, references) = rest.split_at(footer.id_pages as usize * RANGE_BYTES);
-        let top = |bytes: &[u8]| Top { place: place_at(bytes, 0), first: u32_at(bytes, 25) };
+        let top =
+            |bytes: &[u8; TOP_BYTES]| Top { place: place_at(bytes, 0), first: u32_at(bytes, 25) };
         Some(Self {
-            tops: tops.chunks_exact(TOP_BYTES).map(top).collect(),
+            tops: tops.as_chunks().0.iter().map(top).collect(),
             id_ranges: ranges
-                .chunks_exact(RANGE_BYTES)
+                .as_chunks::<RANGE_BYTES>()
+                .0
+                .iter()
                 .map(|bytes| (u64_at(bytes, 0), u64_at(bytes, 8)))
                 .collect(),
             references: references
-                .chunks_exact(REFERENCE_BYTES)
+                .as_chunks::<REFERENCE_BYTES>()
+                .0
+                .iter()
                 .map(|bytes| RunUid(u128_at(bytes, 0)))
                 .collect(),
         })

@@ -175,7 +175,7 @@ pub(super) fn id_page(at: (RunUid, u64), number: u32, entries: &[(u64, u32)]) ->
 
 pub(super) fn decode_index_page(at: (RunUid, u64), page: &[u8]) -> Option<(u32, Vec<BlockEntry>)> {
     let (number, count, payload) = open_page(PageKind::Index, at, page)?;
-    let entries = payload.chunks_exact(INDEX_ENTRY_BYTES).map(|bytes| BlockEntry {
+    let entries = payload.as_chunks::<INDEX_ENTRY_BYTES>().0.iter().map(|bytes| BlockEntry {
         place: place_at(bytes, 0),
         offset: u64_at(bytes, PLACE_BYTES),
         first: u32_at(bytes, PLACE_BYTES + 8),
@@ -187,8 +187,11 @@ pub(super) fn decode_index_page(at: (RunUid, u64), page: &[u8]) -> Option<(u32, 
 
 pub(super) fn decode_id_page(at: (RunUid, u64), page: &[u8]) -> Option<(u32, Vec<(u64, u32)>)> {
     let (number, count, payload) = open_page(PageKind::Ids, at, page)?;
-    let entries =
-        payload.chunks_exact(ID_ENTRY_BYTES).map(|bytes| (u64_at(bytes, 0), u32_at(bytes, 8)));
+    let entries = payload
+        .as_chunks::<ID_ENTRY_BYTES>()
+        .0
+        .iter()
+        .map(|bytes| (u64_at(bytes, 0), u32_at(bytes, 8)));
     let fits = payload.len() == count * ID_ENTRY_BYTES && count > 0;
     fits.then(|| (number, entries.collect()))
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use beanpole_system::bytes_at::{u32_at, u64_at};
+use beanpole_system::bytes_at::u32_at;
 
 /// The records of a page of the bitmap, which has 4 KiB.
 const PAGE_RECORDS: u32 = 8 * 4096;
@@ -120,7 +120,7 @@ impl Tombstones {
                 return None;
             }
             let (words, after) = after.split_at_checked(tombstones.page_words(number) * 8)?;
-            let page = words.chunks_exact(8).map(|word| u64_at(word, 0)).collect();
+            let page = words.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
             tombstones.pages.insert(number, Arc::new(page));
             rest = after;
         }

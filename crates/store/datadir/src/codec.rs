@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 /// Bytes with a valid checksum that this version cannot read.
 #[derive(Debug, thiserror::Error)]
-#[error("malformed {what}: {source}")]
+#[error("malformed {what}: {source:?}")]
 pub struct DecodeError {
     /// The name of what was being read.
     pub what: &'static str,
     /// The parser's error.
-    pub source: postcard::Error,
+    pub source: postcard::DeserializerError<postcard::UnexpectedEnd, !>,
 }
 
 /// The vote of a member.
@@ -75,8 +75,7 @@ pub struct SnapshotMeta {
 
 /// Appends `value` in postcard.
 pub fn append<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    let taken = std::mem::take(out);
-    *out = postcard::to_extend(value, taken)
+    postcard::to_extend(value, out)
         .expect("writing to memory does not fail, and no type here refuses to be written");
 }
 

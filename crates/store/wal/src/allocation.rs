@@ -27,12 +27,12 @@ fn write_noise(file: &dyn DiskFile, start: u64, end: u64) -> io::Result<()> {
     let mut state = beanpole_system::random::number() | 1;
     let mut piece = vec![0; PIECE_BYTES_MAX];
     for offset in (start..end).step_by(PIECE_BYTES_MAX) {
-        for word in piece.chunks_exact_mut(8) {
+        for word in piece.as_chunks_mut().0 {
             // This is Marsaglia's xorshift.
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;
-            word.copy_from_slice(&state.to_le_bytes());
+            *word = state.to_le_bytes();
         }
         let bytes = (end - offset).min(PIECE_BYTES_MAX as u64);
         file.write_all_at(&piece[..bytes as usize], offset)?;

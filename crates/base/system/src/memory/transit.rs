@@ -9,7 +9,6 @@
 //!   is disconnected, so every connection makes progress.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -92,7 +91,7 @@ impl Transit {
     }
 
     /// Keeps the limit up to date. A process with little traffic reads nothing. Never completes.
-    pub async fn follow(self: &Arc<Self>) -> Infallible {
+    pub async fn follow(self: &Arc<Self>) -> ! {
         loop {
             self.demand.notified().await;
             let transit = Arc::clone(self);

@@ -2,7 +2,6 @@
 //!
 //! By itself, glibc returns only the end of its heap, where a single allocation keeps all the memory of a burst.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use super::machine::resident_bytes;
@@ -24,9 +23,9 @@ struct Trimmer {
 
 /// Trims the heap whenever most of it is unused. `used` returns the memory that the process accounts for, bytes. Never
 /// completes.
-pub async fn return_unused(used: impl Fn() -> u64) -> Infallible {
+pub async fn return_unused(used: impl Fn() -> u64) -> ! {
     if crate::simulated::world().is_some() {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let mut trimmer = Trimmer::default();
     loop {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use beanpole_tls::Encryption;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::net::{TcpListener, TcpStream};
@@ -119,7 +119,7 @@ async fn dialler_written_from_the_description_is_let_in() {
     claim.extend(2_u64.to_le_bytes());
     let proof = |label: &[u8], parts: &[&[u8]]| {
         let key = Sha256::digest(SECRET);
-        let mut proof = <Hmac<Sha256> as Mac>::new_from_slice(&key).expect("any key will do");
+        let mut proof = Hmac::<Sha256>::new_from_slice(&key).expect("any key will do");
         proof.update(label);
         parts.iter().for_each(|part| proof.update(part));
         proof.finalize().into_bytes()

@@ -129,7 +129,7 @@ impl OpenBlock {
         }
         let position = self.positions.len();
         self.positions.insert(text.into(), position);
-        postcard::to_io(text, &mut self.block.texts).expect("a vector grows");
+        postcard::to_extend(text, &mut self.block.texts).expect("a vector grows");
         position
     }
 
@@ -171,7 +171,7 @@ impl Block {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let head = postcard::to_stdvec(&(self.head, self.texts.len())).expect("a vector grows");
+        let head = postcard::to_vec(&(self.head, self.texts.len())).expect("a vector grows");
         [&head[..], &self.texts, &self.rows].concat()
     }
 

@@ -81,7 +81,7 @@ impl Slots {
         loop {
             // An operator can change the limit while the process runs.
             let room = self.room(open_files::limit());
-            let taken = self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
+            let taken = self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
                 (taken < room).then_some(taken + 1)
             });
             if taken.is_ok() {

@@ -40,7 +40,7 @@ pub(crate) async fn keep_sampled(operator: Arc<Operator>) {
     });
     let (mut point, mut leader, mut exchanges_left, mut refusals) =
         (Point::default(), None, 0, VecDeque::new());
-    for sample in 0_u64.. {
+    for sample in 0..=u64::MAX {
         count_refusals(&operator, &mut refusals);
         if server.may_answer() {
             if sample.is_multiple_of(SAMPLES_PER_WAIT) {

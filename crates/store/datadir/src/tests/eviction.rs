@@ -72,8 +72,7 @@ async fn a_job_is_the_one_that_was_asked_for_whatever_was_found_before_it() {
     let all: BTreeMap<JobId, Job> = cold.all().into_iter().collect();
     assert!(all.len() > 100);
     let ids: Vec<JobId> = all.keys().copied().collect();
-    for pair in ids.chunks_exact(2) {
-        let (one, other) = (pair[0], pair[1]);
+    for &[one, other] in ids.as_chunks().0 {
         assert_eq!(cold.find(one).as_ref(), Some(&all[&one]));
         assert_eq!(cold.take(other).as_ref(), Some(&all[&other]));
         assert_eq!(cold.find(other), None);

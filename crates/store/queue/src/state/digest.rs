@@ -26,7 +26,7 @@ impl Queue {
     /// A hash of the whole state, which is equal for states with the same records. It reads every
     /// job, so it is only for tests and checks.
     pub fn digest(&self) -> u64 {
-        let encode = |record| postcard::to_stdvec(&record).expect("a record has an encoding");
+        let encode = |record| postcard::to_vec(&record).expect("a record has an encoding");
         of_bytes(self.records().flat_map(encode))
     }
 }

@@ -159,7 +159,7 @@ impl RuleBook {
             self.last_local_turns.remove(pattern.as_str());
         }
         let persisted = PersistedPattern { rules: Arc::new(rules.clone()), last_turn };
-        self.set(pattern, Some(persisted).filter(|_| !rules.is_empty()))
+        self.set(pattern, (!rules.is_empty()).then_some(persisted))
     }
 
     /// What is known for exactly this pattern.

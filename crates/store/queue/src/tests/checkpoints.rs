@@ -189,7 +189,7 @@ fn damaged_records_are_refused_or_make_a_sound_state() {
     let whole = records(&mut player.queue);
     let (mut refused, mut accepted) = (0, 0);
     for place in 0..whole.len() {
-        let bytes = postcard::to_stdvec(&whole[place]).expect("a record has an encoding");
+        let bytes = postcard::to_vec(&whole[place]).expect("a record has an encoding");
         for bit in 0..bytes.len() * 8 {
             let mut bytes = bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);

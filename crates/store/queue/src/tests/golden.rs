@@ -471,7 +471,7 @@ fn records_are_those_that_releases_wrote() {
     golden::check(
         RECORDS,
         &records,
-        |record| postcard::to_stdvec(record).unwrap(),
+        |record| postcard::to_vec(record).unwrap(),
         |bytes| postcard::from_bytes::<Record>(bytes),
     );
     let mut found = Variants::default();

@@ -357,7 +357,7 @@ impl World {
             client.answered = client.number - self.random.below(client.number.clamp(1, 3));
         }
         let numbered = Numbered { number: client.number, answered: client.answered };
-        let numbered = Some(numbered).filter(|_| !self.random.one_in(30));
+        let numbered = (!self.random.one_in(30)).then_some(numbered);
         let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.persisted.turn);
         Op { connection, turn, numbered, action }
     }

@@ -134,7 +134,7 @@ impl Player {
     pub(super) fn restore(&mut self) {
         let cold = Box::new(ColdInMemory::default());
         let stored = self.queue.records().map(|record| {
-            let bytes = postcard::to_stdvec(&record).expect("a record has an encoding");
+            let bytes = postcard::to_vec(&record).expect("a record has an encoding");
             postcard::from_bytes(&bytes).expect("a record can be decoded")
         });
         self.queue = Queue::restore(stored, cold).expect("the state is sound");

@@ -129,7 +129,7 @@ fn head_wait_of_a_restored_job_counts_from_its_put_and_delay() {
          +1000",
     );
     let stored = player.queue.records().map(|record| {
-        let bytes = postcard::to_stdvec(&record).expect("a record has an encoding");
+        let bytes = postcard::to_vec(&record).expect("a record has an encoding");
         postcard::from_bytes(&bytes).expect("it was just encoded")
     });
     let restored = Queue::restore(stored, Box::new(ColdInMemory::default()));

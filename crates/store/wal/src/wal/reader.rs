@@ -97,9 +97,9 @@ impl<'a> Scanner<'a> {
     pub(super) fn candidate(&mut self, mut offset: u64) -> io::Result<Option<u64>> {
         while self.end.saturating_sub(offset) >= HEADER_BYTES as u64 {
             self.fill(offset, HEADER_BYTES)?;
-            let words = self.buffer[(offset - self.start) as usize..].chunks_exact(ALIGNMENT);
+            let (words, _) = self.buffer[(offset - self.start) as usize..].as_chunks::<ALIGNMENT>();
             let count = words.len() as u64;
-            if let Some(position) = words.into_iter().position(Frame::may_begin) {
+            if let Some(position) = words.iter().position(|word| Frame::may_begin(word)) {
                 return Ok(Some(offset + (position * ALIGNMENT) as u64));
             }
             offset += count * ALIGNMENT as u64;

@@ -98,7 +98,7 @@ impl Checkpointed {
         let records = self.records.take().expect("they were just fetched");
         let bytes: Vec<Vec<u8>> = records
             .iter()
-            .map(|record| postcard::to_stdvec(record).expect("a record has an encoding"))
+            .map(|record| postcard::to_vec(record).expect("a record has an encoding"))
             .collect();
         let records = bytes
             .iter()
