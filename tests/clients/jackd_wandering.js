@@ -16,7 +16,8 @@ async function prepare (queue) {
 
 async function put (members) {
   for await (const number of readline.createInterface({ input: process.stdin })) {
-    await members.put(number, number, { ttr: 5 })
+    // Overlapping puts with one key must make one job.
+    await Promise.all([1, 2].map(() => members.put(number, number, { ttr: 5 })))
     process.stdout.write(`${number}\n`)
   }
 }

@@ -13,6 +13,8 @@ const ANSWER_MS = 5000
 const PAUSE_MS = 100
 
 class Members {
+  #previous = Promise.resolve()
+
   // Addresses are HOST:PORT. `prepare` is given each new client, to use and watch tubes.
   constructor (addresses, prepare) {
     Object.assign(this, { addresses: [...addresses], prepare, queue: new JackdClient({ autoconnect: false }) })
@@ -20,8 +22,14 @@ class Members {
   }
 
   // What `work` gives for a client: called again with others until a member has answered, so it should
-  // do nothing but talk to its client.
-  async run (work) {
+  // do nothing but talk to its client. Calls take turns, so that a key never reaches the put of another call.
+  run (work) {
+    const result = this.#previous.then(() => this.#repeat(work))
+    this.#previous = result.catch(() => {})
+    return result
+  }
+
+  async #repeat (work) {
     for (;;) {
       try {
         if (this.queue.socket.destroyed) await this.connect()
