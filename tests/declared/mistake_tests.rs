@@ -193,6 +193,24 @@ fn a_restored_member_takes_the_port_of_its_declaration() {
 }
 
 #[test]
+fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_off() {
+    let scene = Scene::new(3);
+    crate::released::place_last_release("hidden", &scene.hosts[0].data());
+    scene.hosts[0].create("").kill();
+    scene.declare(3, "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n");
+    (0..3).for_each(|host| scene.start(host));
+    scene.until_voting(3);
+    let is_named = || scene.command(0, "cluster status").contains("add max_jobs");
+    wait_until("the problem names the line", PATIENCE, is_named);
+    scene.kill(2);
+    scene.start(2);
+    let run = |line: &str| scene.hosts[2].run(&format!("{line} -b beanpole/member"));
+    wait_until("the follower is ready", PATIENCE, || run("health --ready").code == Some(0));
+    let early = run("cluster finish-upgrade");
+    assert!(early.code != Some(0) && early.stdout.contains("add max_jobs"), "{early:?}");
+}
+
+#[test]
 fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rules() {
     let scene = Scene::new(3);
     let host = &scene.hosts[0];

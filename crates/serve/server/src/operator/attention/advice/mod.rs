@@ -114,6 +114,8 @@ impl Operator {
 
     /// The rise of the level can change what a declaration means, and the problem that says so would end with it.
     async fn finish_upgrade(&self) -> Reply {
+        // Only the leader finds that problem, and this member may not have asked it yet.
+        self.member.examine_all().await;
         if let Reply::Status(status) = self.status(&Visible::All).await
             && status.level.is_some_and(|level| level < Level::NEWEST.0)
             && let Some(problem) = (status.problems.iter().flatten())
