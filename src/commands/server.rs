@@ -207,7 +207,7 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
         }
         let dir = default_data_dir(address).map_err(usage)?;
         let has_agents_port = matches!(address, Address::Tcp { port: PORT_DEFAULT, .. });
-        if has_agents_port && !dir.exists() && Host::read(None).has_member() {
+        if has_agents_port && !dir.join("identity").exists() && Host::read(None).has_member() {
             return Err(usage(
                 "this host is a member of a cluster, and a server without options would begin a second queue. Clients \
                  reach the cluster through an agent: see docs/deploy/cluster.md. For a separate queue, pass -b DIR",

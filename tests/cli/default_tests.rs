@@ -114,6 +114,8 @@ fn a_change_does_not_choose_between_a_local_server_and_a_login() {
     for (machine, name) in [(&laptop, "ann"), (&member, "bob")] {
         machine.output(&format!("login {}", member.invite(&format!("--admin {name}"))));
     }
+    // A start that has failed leaves this directory behind.
+    fs::create_dir_all(member.path("beanpole/servers/11300")).unwrap();
     let second_queue = member.run("-p 11300");
     assert!(
         second_queue.code == Some(5) && second_queue.stderr.contains("is a member"),

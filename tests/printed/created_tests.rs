@@ -154,8 +154,10 @@ fn starts_without_the_configuration_are_no_crash_loop() {
     let mut server = second.join(&first, "");
     server.signal(rustix::process::Signal::TERM).unwrap();
     server.wait_for_end(crate::support::PATIENCE).unwrap();
+    let unconfigured = second.run("-b beanpole/member -l unix:socket");
+    assert!(unconfigured.stderr.contains("with --config"), "{unconfigured:?}");
     for _ in 0..4 {
-        let refused = second.run("-b beanpole/member -l unix:socket");
+        let refused = second.run("--config /dev/null -b beanpole/member -l unix:socket");
         assert!(refused.stderr.contains("belongs to member 2"), "{refused:?}");
     }
     let _server = second.serve("--config beanpole/member/config.toml", "ready, listening");

@@ -108,7 +108,7 @@ pub enum ConfigError {
     #[error("{} and {} are mutually exclusive", .0[0], .0[1])]
     Exclusive([&'static str; 2]),
     /// A default would serve a member's queue without its TLS and its tokens.
-    #[error("{} has the queue of a cluster member, but there are no settings for one: restore its configuration file", .0.display())]
+    #[error("{} has the queue of a cluster member, but there are no settings for one: pass its configuration file with --config, or restore that file", .0.display())]
     LostMember(PathBuf),
     /// There is no place for the default data directory.
     #[error("there is no home directory to store the jobs in: pass -b DIR, or --in-memory")]

@@ -211,6 +211,9 @@ fn a_default_does_not_open_the_queue_of_a_member() {
     let error = file.load("", &[("BEANPOLE_DEFAULT_DATA_DIR", dir)]).unwrap_err();
     assert!(matches!(error, ConfigError::LostMember(_)), "{error}");
     assert!(file.load("", &[("BEANPOLE_DATA_DIR", dir)]).is_ok());
+    let flags = Settings { data_dir: Some(dir.into()), ..Settings::default() };
+    let error = Loaded::read(None, &flags, std::iter::empty()).unwrap_err();
+    assert!(matches!(error, ConfigError::LostMember(_)), "{error}");
 }
 
 #[test]
