@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::program::released;
+use beanpole_chaos::program::{Profile, released};
 use beanpole_testbed::{Client, can_worsen};
 use clap::Parser;
 use tempfile::TempDir;
@@ -57,7 +57,7 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     if !server::is_installed(ServerKind::BeanstalkdF0) {
         return Ok(Ending::Skipped("beanstalkd is not installed".to_owned()));
     }
-    let old = match can_worsen().map(|()| released(options.released.as_deref())) {
+    let old = match can_worsen().map(|()| released(options.released.as_deref(), Profile::OWN)) {
         Ok(old) => old?,
         Err(why) => Err(why),
     };

@@ -11,7 +11,7 @@ use crate::check::{self, Verdict};
 use crate::faults::Kind;
 use crate::lifecycle::{self, Lifecycle, Step};
 use crate::namespaces::leave_host_network;
-use crate::program::{Build, program, released};
+use crate::program::{Build, Profile, program, released};
 use crate::runs::{self, Live, Mix, Scenario, Setup, Stock, Via};
 use beanpole_testbed::{Random, can_have_production, owner};
 
@@ -268,7 +268,7 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             runs::planted(&course.options(3, LIVE_SECONDS, Mix::Alone)?, bugs, *sound)
         }
         Ask::Faults => Ok(runs::list_faults(&mut stdout().lock())?),
-        Ask::Released => match released(None)? {
+        Ask::Released => match released(None, Profile::Debug)? {
             Ok(program) => {
                 writeln!(stdout(), "{}", program.display())?;
                 Ok(Verdict::Passed)
@@ -349,7 +349,7 @@ impl Course {
             !is_created || self.via != Some(Via::Members),
             "clients of a created cluster always use agents: remove --via, or add --manual"
         );
-        let old = match released(asked.released.as_deref())? {
+        let old = match released(asked.released.as_deref(), Profile::Debug)? {
             Ok(old) => old,
             Err(why) => return Ok(skipped(&why)),
         };

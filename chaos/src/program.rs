@@ -19,6 +19,20 @@ pub struct Build {
     pub is_planted: bool,
 }
 
+/// How a server is compiled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Profile {
+    /// Enough to test that two releases work together, and several times as quick to build.
+    Debug,
+    /// For measurements.
+    Release,
+}
+
+impl Profile {
+    /// The profile of this program.
+    pub const OWN: Self = if cfg!(debug_assertions) { Self::Debug } else { Self::Release };
+}
+
 /// Builds the server, and returns its path. With `named`, returns that path and builds nothing.
 ///
 /// # Errors
@@ -34,10 +48,12 @@ pub fn program(named: Option<&Path>, build: Build) -> Result<PathBuf> {
         // A directory of its own, so that nobody uses it as the normal server.
         let target = checkout.join("target").join("planted");
         return built(
-            cargo_build(checkout).args(["--features", "planted", "--target-dir"]).arg(target),
+            cargo_build(checkout, Profile::OWN)
+                .args(["--features", "planted", "--target-dir"])
+                .arg(target),
         );
     }
-    built(&mut cargo_build(checkout))
+    built(&mut cargo_build(checkout, Profile::OWN))
 }
 
 /// Builds the server of the released commit, keeps it below `target`, and returns its path. With `named`,
@@ -46,7 +62,7 @@ pub fn program(named: Option<&Path>, build: Build) -> Result<PathBuf> {
 /// # Errors
 ///
 /// The server cannot be built, or there is no such file.
-pub fn released(named: Option<&Path>) -> Result<Result<PathBuf, String>> {
+pub fn released(named: Option<&Path>, profile: Profile) -> Result<Result<PathBuf, String>> {
     if named.is_some() {
         return program(named, Build::default()).map(Ok);
     }
@@ -55,13 +71,13 @@ pub fn released(named: Option<&Path>) -> Result<Result<PathBuf, String>> {
         return Ok(Err(why));
     }
     let folder = checkout.join("target").join("released");
-    let profile = if cfg!(debug_assertions) { "debug" } else { "release" };
-    let kept = folder.join(format!("beanpole-{RELEASED}-{profile}"));
+    let suffix = if profile == Profile::Debug { "debug" } else { "release" };
+    let kept = folder.join(format!("beanpole-{RELEASED}-{suffix}"));
     if !kept.is_file() {
         fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
         let source = tempfile::tempdir_in(&folder).context("no room for the released source")?;
         unpack(checkout, RELEASED, source.path())?;
-        let program = built_with_shared_dependencies(source.path())?;
+        let program = built_with_shared_dependencies(source.path(), profile)?;
         // The file is renamed, so that another run never finds a part of it.
         let copy = source.path().join("beanpole");
         fs::copy(program, &copy).and_then(|_| fs::rename(&copy, &kept)).context("no copy")?;
@@ -123,9 +139,9 @@ fn unpack(clone: &Path, commit: &str, folder: &Path) -> Result<()> {
 /// Builds another version of the server, with its own profiles. Intermediate files go where those of this
 /// program are, so cargo reuses the dependencies whose settings are equal, and the version in their hashes keeps the
 /// others apart. The program goes below `source`, and replaces no other.
-fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
+fn built_with_shared_dependencies(source: &Path, profile: Profile) -> Result<PathBuf> {
     let this = std::env::current_exe().context("cannot find this program")?;
-    let mut command = cargo_build(source);
+    let mut command = cargo_build(source, profile);
     command.arg("--target-dir").arg(source.join("target"));
     let target = this.ancestors().nth(2).filter(|dir| dir.join(".rustc_info.json").exists());
     if let Some(target) = target.filter(|_| std::env::var_os(BUILD_DIR).is_none()) {
@@ -134,13 +150,13 @@ fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
     built(&mut command)
 }
 
-/// The command that builds the server in `source` with the profile of this program.
-fn cargo_build(source: &Path) -> Command {
+/// The command that builds the server in `source`.
+fn cargo_build(source: &Path, profile: Profile) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(source).args(["build", "--locked", "--bin", "beanpole"]);
     command.args(["--message-format", "json-render-diagnostics"]);
-    if !cfg!(debug_assertions) {
+    if profile == Profile::Release {
         command.arg("--release");
     }
     command
@@ -178,7 +194,7 @@ mod tests {
     fn a_program_that_is_not_there_is_refused() {
         let named = Path::new("/nowhere/beanpole");
         assert!(program(Some(named), Build::default()).is_err());
-        assert!(released(Some(named)).is_err());
+        assert!(released(Some(named), Profile::OWN).is_err());
     }
 
     #[test]

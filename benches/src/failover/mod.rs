@@ -15,7 +15,7 @@ use std::{
     process::ExitCode,
 };
 
-use beanpole_chaos::program::released;
+use beanpole_chaos::program::{Profile, released};
 use beanpole_testbed::{Agent, Cluster, ClusterOptions};
 
 use self::{
@@ -37,7 +37,7 @@ pub fn main() -> ExitCode {
 }
 
 fn run(options: &Options, arguments: &[String]) -> Fallible<Ending> {
-    let old = match released(options.released.as_deref())? {
+    let old = match released(options.released.as_deref(), Profile::OWN)? {
         Ok(old) => old,
         Err(why) => return Ok(Ending::Skipped(why)),
     };

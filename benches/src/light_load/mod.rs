@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::program::released;
+use beanpole_chaos::program::{Profile, released};
 use clap::{Parser, value_parser};
 
 use self::{
@@ -61,7 +61,7 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     if !server::is_installed(ServerKind::BeanstalkdF0) {
         return Ok(Ending::Skipped("beanstalkd is not installed".to_owned()));
     }
-    let old = match released(options.released.as_deref())? {
+    let old = match released(options.released.as_deref(), Profile::OWN)? {
         Ok(old) => old,
         Err(why) => return Ok(Ending::Skipped(why)),
     };

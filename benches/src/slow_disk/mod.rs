@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::program::released;
+use beanpole_chaos::program::{Profile, released};
 use beanpole_testbed::{
     Agent, Cluster, ClusterOptions, Program, Server, ServerOptions, SlowVolume, Transport,
 };
@@ -93,7 +93,7 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     if let Err(why) = SlowVolume::mount(options.write_time()) {
         return Ok(Ending::Skipped(why));
     }
-    let old = match released(options.released.as_deref())? {
+    let old = match released(options.released.as_deref(), Profile::OWN)? {
         Ok(old) => old,
         Err(why) => return Ok(Ending::Skipped(why)),
     };
