@@ -225,10 +225,10 @@ fn use_defaults(loaded: &mut Loaded, address: &Address) -> Step {
     Ok(())
 }
 
-/// Whether root starts a server by hand on data that the unit has written.
+/// Whether root starts a server by hand in a directory of the unit.
 fn stands_in_for_unit(config: &Config) -> bool {
     let is_its_data = |dir: &PathBuf| {
-        let owner = dir.join("identity").metadata().ok()?.uid();
+        let owner = dir.join("identity").metadata().or_else(|_| dir.metadata()).ok()?.uid();
         Some(owner == User::from_name(UNIT_USER).ok()??.uid.as_raw())
     };
     Service::MEMBER.is_available()
