@@ -211,6 +211,25 @@ fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_
 }
 
 #[test]
+fn the_level_does_not_rise_after_its_day_while_the_declaration_lacks_off() {
+    let scene = Scene::new(3);
+    crate::released::place_last_release("hidden", &scene.hosts[0].data());
+    scene.hosts[0].create("").kill();
+    crate::released::rewrite_day(&scene.hosts[0], 86_400, false);
+    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+    scene.declare(1, rules);
+    scene.start(0);
+    scene.until_voting(1);
+    let is_named = || scene.command(0, "cluster status").contains("add max_jobs");
+    wait_until("the problem names the line", PATIENCE, is_named);
+    // The leader considers the rise once a second.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert_eq!(scene.status(0)["level"], 6);
+    scene.declare(1, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    wait_until("the level rises", PATIENCE, || scene.status(0)["level"] == 7);
+}
+
+#[test]
 fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rules() {
     let scene = Scene::new(3);
     let host = &scene.hosts[0];

@@ -113,7 +113,7 @@ fn upgraded_host() -> Machine {
 }
 
 /// Moves the start of a stopped member's day. With `was_downgraded`, another release has run there since.
-fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
+pub(crate) fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
     let path = host.data().join("upgrade");
     let line = fs::read_to_string(&path).expect("the day has begun");
     let words: Vec<u64> = line.split_whitespace().flat_map(str::parse).collect();

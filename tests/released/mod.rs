@@ -29,6 +29,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use self::answers::{Answers, SKIPPED_IDS};
+pub(crate) use self::level_tests::rewrite_day;
 use crate::conformance::converse;
 use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now, run_to_end};
 

@@ -90,7 +90,11 @@ pub(crate) async fn follow(
 
 /// The rise of the level gives stored patterns the `off` values that keep the rules of their tubes. A declaration that lacks
 /// them would remove them again, with nobody watching.
-fn check_exemptions(
+///
+/// # Errors
+///
+/// The lines that the declaration lacks.
+pub fn check_exemptions(
     declaration: &Declaration,
     stored: &BTreeMap<String, Values>,
 ) -> Result<(), String> {
@@ -120,8 +124,8 @@ fn check_exemptions(
     match tables.is_empty() {
         true => Ok(()),
         false => Err(format!(
-            "from level {INHERITANCE_LEVEL}, declared tubes inherit the rules of broader patterns. To keep them as they are, \
-             upgrade all members, and then add {}",
+            "level {INHERITANCE_LEVEL} has to wait, because declared tubes would then inherit the rules of broader patterns. To keep \
+             them as they are, upgrade all members, and then add {}",
             tables.join("; ")
         )),
     }

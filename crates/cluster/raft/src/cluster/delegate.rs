@@ -15,6 +15,9 @@ pub trait Delegate: Send + Sync {
     /// The settings and problems that only the server knows. Called on every member, with its id.
     fn findings(&self, member: u64) -> Findings;
 
+    /// What an operator must change before the level may rise. Called only on the leader.
+    fn level_obstacle(&self) -> Option<String>;
+
     /// Decides which commands a fix names.
     fn setup(&self) -> Setup {
         Setup::Manual

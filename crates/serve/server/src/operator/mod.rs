@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use beanpole_declared::check_exemptions;
 use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
@@ -58,6 +59,13 @@ impl Delegate for Operator {
         let mut findings = self.own_findings(member);
         findings.problems.extend(self.next_start.problem(member, &findings.problems));
         findings
+    }
+
+    fn level_obstacle(&self) -> Option<String> {
+        let declaration = self.peers.as_ref()?.declaration();
+        let Reply::Rules { rules } = self.rules(&Visible::All) else { return None };
+        let stored = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
+        check_exemptions(&declaration, &stored).err()
     }
 
     fn setup(&self) -> Setup {

@@ -14,8 +14,8 @@
 //! clients.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::cluster::Cluster;
@@ -184,7 +184,13 @@ impl Cluster {
             Err(_) => return false,
         };
         self.others_window.store(longest, Ordering::Relaxed);
-        self.decide_on_level() == Some(Decision::Raise)
+        self.decide_on_level() == Some(Decision::Raise) && self.require_no_obstacle().is_ok()
+    }
+
+    /// On the leader, refuses while the rise would change what the operator has declared.
+    fn require_no_obstacle(&self) -> Result<(), Refusal> {
+        let delegate = self.delegate.get().and_then(Weak::upgrade).ok_or(Refusal::Moved)?;
+        delegate.level_obstacle().map_or(Ok(()), |text| Err(Refusal::Request(text)))
     }
 
     /// The longest downgrade window of the other members in seconds, or `None` if one has a marked directory. The error
@@ -208,11 +214,10 @@ impl Cluster {
         // A new leader may not have had contact with the others yet.
         until(HELLO_TIMEOUT, || self.require_all_upgraded().is_ok()).await;
         self.require_all_upgraded()?;
-        // The mark cannot be undone, and a member that has just frozen still counts as reachable.
-        if self.level() < newest
-            && let Err(member) = self.ask_for_windows().await
-        {
-            return Err(cannot_finish(&[member]));
+        if self.level() < newest {
+            self.require_no_obstacle()?;
+            // The mark cannot be undone, and a member that has just frozen still counts as reachable.
+            self.ask_for_windows().await.map_err(|member| cannot_finish(&[member]))?;
         }
         self.end_downgrade_window().await?;
         let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;

@@ -24,7 +24,7 @@ use beanpole_protocol::admin::{
     AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING,
     ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
-use beanpole_queue::{Credential, Level};
+use beanpole_queue::Credential;
 use beanpole_system::text::hex;
 use beanpole_tls::fingerprint;
 
@@ -95,7 +95,7 @@ impl Operator {
 
     pub(in crate::operator) async fn setup_request(&self, request: SetupRequest) -> Reply {
         match request {
-            SetupRequest::FinishUpgrade => self.finish_upgrade().await,
+            SetupRequest::FinishUpgrade => self.member.administer(Request::Setup(request)).await,
             SetupRequest::Dismiss { kind, is_undone } => self.dismiss(&kind, is_undone).await,
             SetupRequest::Members => match self.status(&Visible::Only(Vec::new())).await {
                 Reply::Status(ClusterStatus { leader, members, setup, .. }) => {
@@ -110,21 +110,6 @@ impl Operator {
             },
             _ => Reply::refused("only members send this request"),
         }
-    }
-
-    /// The rise of the level can change what a declaration means, and the problem that says so would end with it.
-    async fn finish_upgrade(&self) -> Reply {
-        // Only the leader finds that problem, and this member may not have asked it yet.
-        self.member.examine_all().await;
-        if let Reply::Status(status) = self.status(&Visible::All).await
-            && status.level.is_some_and(|level| level < Level::NEWEST.0)
-            && let Some(problem) = (status.problems.iter().flatten())
-                .find(|it| it.kind == ProblemKind::Declaration.name())
-        {
-            let text = &problem.text;
-            return Reply::refused(format!("resolve the problem of the declaration first: {text}"));
-        }
-        self.member.administer(Request::Setup(SetupRequest::FinishUpgrade)).await
     }
 
     async fn dismiss(&self, kind: &str, is_undone: bool) -> Reply {
