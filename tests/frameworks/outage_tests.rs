@@ -176,8 +176,10 @@ fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
     }
     // The first agent keeps the connection open, and the second resets it.
     let mut outages = ["", "--lease 10"].map(time_out_in_outage);
+    // The first worker needs 255 s. After the job's 60 s, its handler waits 75 s for a reply. Then Laravel asks for the
+    // job's attempts twice, on new connections, each of which the agent closes after a minute.
     for (_, site, [_, worker]) in &mut outages {
-        assert!(worker.wait_for_end(Duration::from_secs(240)).is_some(), "{}", site.read("log"));
+        assert!(worker.wait_for_end(Duration::from_secs(300)).is_some(), "{}", site.read("log"));
     }
 }
 
