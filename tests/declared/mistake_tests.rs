@@ -211,6 +211,24 @@ fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_
 }
 
 #[test]
+fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
+    let scene = Scene::new(3);
+    crate::released::place_last_release("hidden", &scene.hosts[0].data());
+    scene.hosts[0].create("").kill();
+    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+    scene.declare(2, rules);
+    fs::copy(scene.shared.path("cluster.toml"), scene.shared.path("stale.toml")).unwrap();
+    scene.declare(2, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    scene.start(0);
+    let stale = member(&scene, 1).replace("cluster.toml", "stale.toml");
+    let _stale = scene.hosts[1].serve(&format!("{stale} -b beanpole/member"), "ready, listening");
+    let is_named = || scene.command(0, "cluster status").contains("declares others");
+    wait_until("the problem is found", PATIENCE, is_named);
+    let early = scene.hosts[0].run("cluster finish-upgrade -b beanpole/member");
+    assert!(early.code != Some(0) && early.stdout.contains("declares others"), "{early:?}");
+}
+
+#[test]
 fn the_level_does_not_rise_after_its_day_while_the_declaration_lacks_off() {
     let scene = Scene::new(3);
     crate::released::place_last_release("hidden", &scene.hosts[0].data());

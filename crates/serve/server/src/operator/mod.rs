@@ -62,10 +62,15 @@ impl Delegate for Operator {
     }
 
     fn level_obstacle(&self) -> Option<String> {
-        let declaration = self.peers.as_ref()?.declaration();
+        let peers = self.peers.as_ref()?;
         let Reply::Rules { rules } = self.rules(&Visible::All) else { return None };
         let stored = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
-        check_exemptions(&declaration, &stored).err()
+        let lacking = check_exemptions(&peers.declaration(), &stored).err();
+        // Another member may declare other rules, which this one cannot check.
+        lacking.or_else(|| {
+            let problem = peers.problems().into_iter().next()?;
+            Some(format!("resolve the problem of the declaration first: {problem}"))
+        })
     }
 
     fn setup(&self) -> Setup {
