@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::running::{Demo, Member, runs};
 use crate::console::Visitor;
-use crate::support::{Client, PATIENCE, base_ports, is_port_free, now, wait_for_log};
+use crate::support::{Client, PATIENCE, base_ports, now, take_ports, wait_for_log};
 
 #[test]
 fn three_members_are_one_queue_and_end_with_the_demo() {
@@ -169,7 +169,7 @@ fn the_agent_and_the_console_are_at_the_printed_addresses() {
 fn busy_ports_of_the_agent_and_the_console_are_only_warnings() {
     let bind = |port: u16| TcpListener::bind(("127.0.0.1", port)).ok();
     let occupy = |port: u16| {
-        (port..port + 3).all(is_port_free).then_some(())?;
+        take_ports(&[0, 1, 2, 3, 80].map(|offset| port + offset)).then_some(())?;
         Some((port, [bind(port + 3)?, bind(port + 80)?]))
     };
     let (port, _busy) = base_ports().find_map(occupy).expect("ports are free");

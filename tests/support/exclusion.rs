@@ -64,6 +64,7 @@ fn open(name: &str) -> File {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
     use std::process::Command;
 
     use super::*;
@@ -71,6 +72,16 @@ mod tests {
 
     /// Makes a second process of the test below check what the first one holds.
     const HELD_PORT: &str = "EXCLUSION_TEST_PORT";
+
+    #[test]
+    fn one_process_finds_ports_for_four_thousand_machines() {
+        let mut taken = HashSet::new();
+        let ports = |base: u16| PORT_OFFSETS.map(|offset| base + offset);
+        for machine in 0..4000 {
+            let free = base_ports().map(ports).find(|it| it.iter().all(|it| !taken.contains(it)));
+            taken.extend(free.unwrap_or_else(|| panic!("machine {machine} has no ports")));
+        }
+    }
 
     #[test]
     fn another_process_gets_neither_a_held_lock_nor_the_ports_of_a_machine() {

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::Write;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -25,10 +26,14 @@ pub(crate) const JOINED: &str = "This host is member ";
 /// Names the member of a [`Machine`], and not one that is installed on this host.
 pub(crate) const MEMBER: &str = "-b beanpole/member";
 
-/// Candidates for a base port. They are below the ports of outgoing connections, which could take one before the member
-/// does.
+/// A process keeps the ports of all its machines until it ends, and `cargo test` makes well over a thousand in one. The
+/// range is below the ports of outgoing connections, which could take one before the member does.
+const BASE_PORTS: Range<u16> = 12_000..32_000;
+
+/// Every candidate for a base port, starting at a random one.
 pub(crate) fn base_ports() -> impl Iterator<Item = u16> {
-    (0..100).map(|_| 12_000 + (random::number() % 7000) as u16)
+    let first = BASE_PORTS.start + (random::number() % BASE_PORTS.len() as u64) as u16;
+    (first..BASE_PORTS.end).chain(BASE_PORTS.start..first)
 }
 
 pub(crate) struct Machine {

@@ -19,10 +19,10 @@ pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
 pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use beanpole_testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
-    Random, Server, ServerOptions, Transport, Way, can_worsen, free_port, is_port_free,
+    Random, Server, ServerOptions, Transport, Way, can_worsen, free_port,
 };
 pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
-pub(crate) use exclusion::{Lock, alone, one_of};
+pub(crate) use exclusion::{Lock, alone, one_of, take_ports};
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
 pub(crate) use machine::{CREATED, JOINED, MEMBER, Machine, PORT_OFFSETS, base_ports};
