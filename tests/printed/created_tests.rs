@@ -1,5 +1,7 @@
 //! The commands that a cluster from `cluster create` advises.
 
+use std::fs;
+
 use beanpole_testbed::ready_port;
 
 use super::terminal::{LOCAL, READY, REMOTE, Terminal, command_in, start};
@@ -156,12 +158,27 @@ fn starts_without_the_configuration_are_no_crash_loop() {
     server.wait_for_end(crate::support::PATIENCE).unwrap();
     let unconfigured = second.run("-b beanpole/member -l unix:socket");
     assert!(unconfigured.stderr.contains("with --config"), "{unconfigured:?}");
+    // Without its credentials, as in a manual setup, only the log shows that this is a member.
+    let (credentials, aside) = (second.data().join("credentials"), second.path("credentials"));
+    fs::rename(&credentials, &aside).unwrap();
     for _ in 0..4 {
-        let refused = second.run("--config /dev/null -b beanpole/member -l unix:socket");
+        let refused = second.run("-b beanpole/member -l unix:socket");
         assert!(refused.stderr.contains("belongs to member 2"), "{refused:?}");
     }
+    fs::rename(aside, credentials).unwrap();
     let _server = second.serve("--config beanpole/member/config.toml", "ready, listening");
     assert!(!first.output("cluster status").contains("has crashed"));
+}
+
+#[test]
+fn the_only_member_does_not_serve_without_its_cluster_table() {
+    let (member, mut server) = Machine::created("");
+    server.kill();
+    fs::write(member.path("plain.toml"), "data_dir = 'beanpole/member'\n").unwrap();
+    for options in ["--config plain.toml", "--config /dev/null -b beanpole/member"] {
+        let line = format!("{options} -l unix:socket");
+        member.expect_harmless_refusal(&line, "has the queue of a cluster member");
+    }
 }
 
 #[test]

@@ -107,8 +107,12 @@ pub enum ConfigError {
     /// One source has both of these alternatives.
     #[error("{} and {} are mutually exclusive", .0[0], .0[1])]
     Exclusive([&'static str; 2]),
-    /// A default would serve a member's queue without its TLS and its tokens.
-    #[error("{} has the queue of a cluster member, but there are no settings for one: pass its configuration file with --config, or restore that file", .0.display())]
+    /// A single server would serve a member's queue without its TLS and its tokens.
+    #[error(
+        "{} has the queue of a cluster member, but the settings have no [cluster] table. Pass the member's configuration \
+         file with --config, or start a declared member with `beanpole member`. If `cluster create` was interrupted, repeat it",
+        .0.display()
+    )]
     LostMember(PathBuf),
     /// There is no place for the default data directory.
     #[error("there is no home directory to store the jobs in: pass -b DIR, or --in-memory")]

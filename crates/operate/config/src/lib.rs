@@ -97,9 +97,7 @@ impl Loaded {
             layer.check_alternatives(&"the environment")?;
         }
         let overridden = warnings::of_data_dir(flags, &of_variables, &of_file);
-        let said = Layer::of_flags(flags).over(of_variables).over(of_file);
-        let is_configured = file.is_some() && said.get("data_dir").is_some();
-        let said = said.over(preset);
+        let said = Layer::of_flags(flags).over(of_variables).over(of_file).over(preset);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
 
@@ -113,7 +111,6 @@ impl Loaded {
         settings.data_dir = flags.data_dir.clone().or(default_dir).or(settings.data_dir);
         let is_member_dir = |dir: &&PathBuf| Layout::has_credentials(dir);
         if let Some(dir) = settings.data_dir.as_ref().filter(is_member_dir)
-            && !is_configured
             && settings.cluster.is_none()
         {
             return Err(ConfigError::LostMember(dir.clone()));

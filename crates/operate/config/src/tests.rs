@@ -204,16 +204,20 @@ fn jobs_are_only_in_memory_if_the_source_with_priority_asks_for_that() {
 }
 
 #[test]
-fn a_default_does_not_open_the_queue_of_a_member() {
+fn a_single_server_does_not_open_the_queue_of_a_member() {
     let file = Scratch::new("");
     fs::create_dir(file.path().join("credentials")).unwrap();
     let dir = file.path().to_str().unwrap();
-    let error = file.load("", &[("BEANPOLE_DEFAULT_DATA_DIR", dir)]).unwrap_err();
-    assert!(matches!(error, ConfigError::LostMember(_)), "{error}");
-    assert!(file.load("", &[("BEANPOLE_DATA_DIR", dir)]).is_ok());
     let flags = Settings { data_dir: Some(dir.into()), ..Settings::default() };
-    let error = Loaded::read(None, &flags, std::iter::empty()).unwrap_err();
-    assert!(matches!(error, ConfigError::LostMember(_)), "{error}");
+    for loaded in [
+        file.load("", &[("BEANPOLE_DEFAULT_DATA_DIR", dir)]),
+        file.load("", &[("BEANPOLE_DATA_DIR", dir)]),
+        file.load(&format!(" -b {dir}"), &[]),
+        Scratch::new(&format!("data_dir = '{dir}'")).load("", &[]),
+        Loaded::read(None, &flags, std::iter::empty()),
+    ] {
+        assert!(matches!(loaded, Err(ConfigError::LostMember(_))), "{loaded:?}");
+    }
 }
 
 #[test]
