@@ -229,6 +229,24 @@ fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
 }
 
 #[test]
+fn no_time_is_promised_for_the_level_while_the_declaration_lacks_off() {
+    let scene = Scene::new(3);
+    crate::released::place_last_release("hidden", &scene.hosts[0].data());
+    scene.hosts[0].create("").kill();
+    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+    scene.declare(1, rules);
+    scene.start(0);
+    scene.until_voting(1);
+    let status = || scene.command(0, "cluster status");
+    wait_until("the problem names the line", PATIENCE, || status().contains("add max_jobs"));
+    assert!(!status().contains("is activated in"), "{}", status());
+    let early = scene.hosts[0].run("tube set other max_deliveries=3 -b beanpole/member");
+    assert!(early.code != Some(0) && format!("{early:?}").contains("add max_jobs"), "{early:?}");
+    scene.declare(1, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    wait_until("the time is shown", PATIENCE, || status().contains("is activated in 24 h"));
+}
+
+#[test]
 fn the_level_does_not_rise_after_its_day_while_the_declaration_lacks_off() {
     let scene = Scene::new(3);
     crate::released::place_last_release("hidden", &scene.hosts[0].data());

@@ -266,12 +266,14 @@ impl Cluster {
         self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
     }
 
-    /// The members that hold the level back or, if there are none, the seconds until it is raised.
+    /// The members that hold the level back or, if it waits for nothing but time, the seconds until it is raised.
     pub(in crate::cluster) fn level_outlook(&self) -> (Vec<HoldsBack>, Option<u64>) {
         match self.decide_on_level() {
             Some(Decision::HeldBack(members)) => (members, None),
-            Some(Decision::Wait(left)) => (Vec::new(), Some(left.as_secs())),
-            Some(Decision::Raise) | None => (Vec::new(), None),
+            Some(Decision::Wait(left)) if self.require_no_obstacle().is_ok() => {
+                (Vec::new(), Some(left.as_secs()))
+            }
+            Some(Decision::Wait(_) | Decision::Raise) | None => (Vec::new(), None),
         }
     }
 
@@ -295,7 +297,10 @@ impl Cluster {
                     left.div_ceil(60)
                 )
             }
-            (_, None) => "try again in a moment".to_owned(),
+            (_, None) => match self.require_no_obstacle() {
+                Err(Refusal::Request(obstacle)) => obstacle,
+                _ => "try again in a moment".to_owned(),
+            },
         };
         Err(Refusal::LevelTooLow { needed: needed.0, way_on })
     }
