@@ -74,10 +74,10 @@ mod tests {
     const HELD_PORT: &str = "EXCLUSION_TEST_PORT";
 
     #[test]
-    fn one_process_finds_ports_for_four_thousand_machines() {
+    fn one_process_finds_ports_for_2800_machines() {
         let mut taken = HashSet::new();
         let ports = |base: u16| PORT_OFFSETS.map(|offset| base + offset);
-        for machine in 0..4000 {
+        for machine in 0..2800 {
             let free = base_ports().map(ports).find(|it| it.iter().all(|it| !taken.contains(it)));
             taken.extend(free.unwrap_or_else(|| panic!("machine {machine} has no ports")));
         }

@@ -26,14 +26,18 @@ pub(crate) const JOINED: &str = "This host is member ";
 /// Names the member of a [`Machine`], and not one that is installed on this host.
 pub(crate) const MEMBER: &str = "-b beanpole/member";
 
-/// A process keeps the ports of all its machines until it ends, and `cargo test` makes well over a thousand in one. The
-/// range is below the ports of outgoing connections, which could take one before the member does.
-const BASE_PORTS: Range<u16> = 12_000..32_000;
+/// These are below the ports of outgoing connections and of `beanpole demo`, which could take one before the member does.
+const BASE_PORTS: Range<u16> = 11_400..19_900;
 
 /// Every candidate for a base port, starting at a random one.
+///
+/// A process keeps the ports of all its machines until it ends, and `cargo test` makes well over a thousand in one. The
+/// three offsets differ modulo 3, so every third base port leaves no port unused, and gives none to two machines.
 pub(crate) fn base_ports() -> impl Iterator<Item = u16> {
-    let first = BASE_PORTS.start + (random::number() % BASE_PORTS.len() as u64) as u16;
-    (first..BASE_PORTS.end).chain(BASE_PORTS.start..first)
+    let mut candidates = Vec::from_iter(BASE_PORTS.step_by(PORT_OFFSETS.len()));
+    let first = random::number() % candidates.len() as u64;
+    candidates.rotate_left(first as usize);
+    candidates.into_iter()
 }
 
 pub(crate) struct Machine {
