@@ -109,8 +109,9 @@ pub enum ConfigError {
     Exclusive([&'static str; 2]),
     /// A single server would serve a member's queue without its TLS and its tokens.
     #[error(
-        "{} has the queue of a cluster member, but the settings have no [cluster] table. Pass the member's configuration \
-         file with --config, or start a declared member with `beanpole member`. If `cluster create` was interrupted, repeat it",
+        "{} has the queue of a cluster member, as its directory \"credentials\" shows, but the settings are those of a single \
+         server. After `cluster recover --to` or an interrupted `cluster create`, run `cluster create`. Otherwise pass the \
+         member's configuration file with --config, or start a declared member with `beanpole member`",
         .0.display()
     )]
     LostMember(PathBuf),
