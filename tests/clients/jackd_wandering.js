@@ -5,6 +5,7 @@
 // `put` puts each line of its input as a job, and repeats it when a member has it. `work` says of each
 // job that it holds it, deletes it, and says so if the job was still there; it ends with the job `end`.
 
+const assert = require('node:assert')
 const readline = require('node:readline')
 const { Members } = require('./recipes/jackd_members')
 
@@ -14,7 +15,15 @@ async function prepare (queue) {
   await queue.ignore('default')
 }
 
+async function expectNoKeyAfterRefusal (members) {
+  const [key, later] = [`refused-${process.pid}`, { delay: 600 }]
+  for (const payload of ['', { id: 1n }]) await assert.rejects(members.put(payload, key))
+  const ids = [await members.run(queue => queue.put('a', later)), await members.put('b', key, later)]
+  for (const id of ids) assert(await isDeleted(members, id))
+}
+
 async function put (members) {
+  await expectNoKeyAfterRefusal(members)
   for await (const number of readline.createInterface({ input: process.stdin })) {
     // Overlapping puts with one key must make one job.
     await Promise.all([1, 2].map(() => members.put(number, number, { ttr: 5 })))

@@ -23,6 +23,7 @@ class Members {
 
   // What `work` gives for a client: called again with others until a member has answered, so it should
   // do nothing but talk to its client. Calls take turns, so that a key never reaches the put of another call.
+  // So `work` must not wait for another call of this object, which would never get its turn.
   run (work) {
     const result = this.#previous.then(() => this.#repeat(work))
     this.#previous = result.catch(() => {})
@@ -43,9 +44,12 @@ class Members {
   }
 
   async put (payload, key, options) {
+    // If jackd refused a payload after the key was sent, the next put would get that key.
+    if (!payload) throw new Error('the payload is empty')
+    const text = typeof payload === 'object' ? JSON.stringify(payload) : payload
     return this.run(async queue => {
       await queue.createCommandHandler(() => Buffer.from(`key ${key}\r\n`), [expectKeyed])()
-      return queue.put(payload, options)
+      return queue.put(text, { ...options })
     })
   }
 
@@ -58,6 +62,7 @@ class Members {
   }
 
   async quit () {
+    await this.#previous
     await this.queue.quit()
   }
 }
