@@ -221,11 +221,25 @@ fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
     scene.declare(2, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
     scene.start(0);
     let stale = member(&scene, 1).replace("cluster.toml", "stale.toml");
-    let _stale = scene.hosts[1].serve(&format!("{stale} -b beanpole/member"), "ready, listening");
+    let start_stale =
+        || scene.hosts[1].serve(&format!("{stale} -b beanpole/member"), "ready, listening");
+    let mut follower = start_stale();
     let is_named = || scene.command(0, "cluster status").contains("declares others");
     wait_until("the problem is found", PATIENCE, is_named);
     let early = scene.hosts[0].run("cluster finish-upgrade -b beanpole/member");
     assert!(early.code != Some(0) && early.stdout.contains("declares others"), "{early:?}");
+
+    // The leader looks for problems only once a second, and forgets this one while the follower is away.
+    for _ in 0..3 {
+        follower.kill();
+        wait_until("the problem is forgotten", PATIENCE, || !is_named());
+        follower = start_stale();
+        wait_until("the cluster refuses", PATIENCE, || {
+            let early = scene.hosts[0].run("cluster finish-upgrade -b beanpole/member");
+            assert_ne!(early.code, Some(0), "{early:?}");
+            early.stdout.contains("declares others")
+        });
+    }
 }
 
 #[test]

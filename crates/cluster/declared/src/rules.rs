@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::declaration::Declaration;
 use crate::member::Member;
+use crate::peers::Peers;
 use crate::report::{Survey, members};
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange, TRASH_PREFIX};
 use beanpole_protocol::{
@@ -36,6 +37,21 @@ impl Declaration {
     }
 }
 
+impl Peers {
+    /// Asks the members at these addresses now, because the last round may be older than an election or a restart.
+    ///
+    /// # Errors
+    ///
+    /// This member declares rules, and one of those declares others.
+    pub async fn compare_rules(&self, addresses: Vec<String>) -> Result<(), String> {
+        let declaration = self.declaration();
+        if declaration.tubes.is_empty() {
+            return Ok(());
+        }
+        check_agreement(&declaration, &self.survey(addresses).await)
+    }
+}
+
 /// Runs on the leader. The error says which rules are not in force.
 pub(crate) async fn follow(
     leader: &dyn Member,
@@ -45,12 +61,7 @@ pub(crate) async fn follow(
     if declaration.tubes.is_empty() {
         return Ok(());
     }
-    let digest = declaration.rules_digest();
-    let differs =
-        |address: &&String| survey[*address].as_ref().is_ok_and(|it| it.rules_digest != digest);
-    if let Some(address) = members(survey).map(|(address, _)| address).find(differs) {
-        return Err(format!("the tube rules stay as they are while {address} declares others"));
-    }
+    check_agreement(declaration, survey)?;
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
     let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
     // Read after the rules: if the rise came in between, its exemptions would otherwise be removed.
@@ -86,6 +97,19 @@ pub(crate) async fn follow(
         }
     }
     outcome.and_then(|()| if inherits { Ok(()) } else { check_exemptions(declaration, &present) })
+}
+
+/// The error names a member that declares other rules.
+fn check_agreement(declaration: &Declaration, survey: &Survey) -> Result<(), String> {
+    let digest = declaration.rules_digest();
+    let differs =
+        |address: &&String| survey[*address].as_ref().is_ok_and(|it| it.rules_digest != digest);
+    match members(survey).map(|(address, _)| address).find(differs) {
+        None => Ok(()),
+        Some(address) => Err(format!(
+            "the tube rules stay as they are while {address} declares others: give all members the same declaration"
+        )),
+    }
 }
 
 /// The rise of the level gives stored patterns the `off` values that keep the rules of their tubes. A declaration that lacks

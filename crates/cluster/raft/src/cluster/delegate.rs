@@ -18,6 +18,9 @@ pub trait Delegate: Send + Sync {
     /// What an operator must change before the level may rise. Called only on the leader.
     fn level_obstacle(&self) -> Option<String>;
 
+    /// Asks the members at these addresses for their declared rules. The error names one whose rules differ.
+    fn compare_rules(&self, addresses: Vec<String>) -> BoxFuture<'_, Result<(), String>>;
+
     /// Decides which commands a fix names.
     fn setup(&self) -> Setup {
         Setup::Manual

@@ -73,6 +73,13 @@ impl Delegate for Operator {
         })
     }
 
+    fn compare_rules(&self, addresses: Vec<String>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let Some(peers) = &self.peers else { return Ok(()) };
+            peers.compare_rules(addresses).await
+        })
+    }
+
     fn setup(&self) -> Setup {
         self.setup
     }

@@ -184,13 +184,21 @@ impl Cluster {
             Err(_) => return false,
         };
         self.others_window.store(longest, Ordering::Relaxed);
-        self.decide_on_level() == Some(Decision::Raise) && self.require_no_obstacle().is_ok()
+        self.decide_on_level() == Some(Decision::Raise) && self.confirm_no_obstacle().await.is_ok()
     }
 
     /// On the leader, refuses while the rise would change what the operator has declared.
     fn require_no_obstacle(&self) -> Result<(), Refusal> {
         let delegate = self.delegate.get().and_then(Weak::upgrade).ok_or(Refusal::Moved)?;
         delegate.level_obstacle().map_or(Ok(()), |text| Err(Refusal::Request(text)))
+    }
+
+    /// Like [`Self::require_no_obstacle`], but a rise cannot be undone, so this does not rely on what was last heard.
+    async fn confirm_no_obstacle(&self) -> Result<(), Refusal> {
+        self.require_no_obstacle()?;
+        let delegate = self.delegate.get().and_then(Weak::upgrade).ok_or(Refusal::Moved)?;
+        let addresses = self.all_others().into_values().collect();
+        delegate.compare_rules(addresses).await.map_err(Refusal::Request)
     }
 
     /// The longest downgrade window of the other members in seconds, or `None` if one has a marked directory. The error
@@ -215,9 +223,9 @@ impl Cluster {
         until(HELLO_TIMEOUT, || self.require_all_upgraded().is_ok()).await;
         self.require_all_upgraded()?;
         if self.level() < newest {
-            self.require_no_obstacle()?;
             // The mark cannot be undone, and a member that has just frozen still counts as reachable.
             self.ask_for_windows().await.map_err(|member| cannot_finish(&[member]))?;
+            self.confirm_no_obstacle().await?;
         }
         self.end_downgrade_window().await?;
         let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;
