@@ -195,6 +195,12 @@ fn an_addition_a_removal_and_a_transfer_act_once_if_they_are_repeated_after_a_fa
         ("remove", json!([[1, 2, 3]])),
         ("transfer", json!([[1, 2, 3]])),
     ] {
+        // The newcomer may have won the last election. It would hand over before its removal, and then not be the one
+        // that changes the membership.
+        if cluster.leader() == newcomer {
+            let handed_over = cluster.change(0, &json!({"do": "transfer", "to": 1}));
+            handed_over.unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
+        }
         let leader = cluster.leader();
         let other = (0..3).find(|it| *it != leader).expect("there is a follower");
         let argument = match way {
