@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::scene::{APP, OPERATOR, Scene};
-use crate::support::{Machine, PATIENCE, left_out, wait_until};
+use crate::support::{Machine, PATIENCE, Process, left_out, wait_until};
 
 fn member(scene: &Scene, host: usize) -> String {
     format!(
@@ -210,36 +210,53 @@ fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_
     assert!(early.code != Some(0) && early.stdout.contains("add max_jobs"), "{early:?}");
 }
 
-#[test]
-fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
+const RULES_WITHOUT_OFF: &str = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+
+/// Starts the second host with the declaration that [`differing_declarations`] has left for it.
+fn start_stale(scene: &Scene) -> Process {
+    let stale = member(scene, 1).replace("cluster.toml", "stale.toml");
+    scene.hosts[1].serve(&format!("{stale} -b beanpole/member"), "ready, listening")
+}
+
+/// An upgraded cluster that refuses `finish-upgrade`, and its follower, which declares other rules than the leader.
+fn differing_declarations(rules_of_leader: &str) -> (Scene, Process) {
     let scene = Scene::new(3);
     crate::released::place_last_release("hidden", &scene.hosts[0].data());
     scene.hosts[0].create("").kill();
-    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
-    scene.declare(2, rules);
+    scene.declare(2, RULES_WITHOUT_OFF);
     fs::copy(scene.shared.path("cluster.toml"), scene.shared.path("stale.toml")).unwrap();
-    scene.declare(2, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    scene.declare(2, rules_of_leader);
     scene.start(0);
-    let stale = member(&scene, 1).replace("cluster.toml", "stale.toml");
-    let start_stale =
-        || scene.hosts[1].serve(&format!("{stale} -b beanpole/member"), "ready, listening");
-    let mut follower = start_stale();
+    let follower = start_stale(&scene);
     let is_named = || scene.command(0, "cluster status").contains("declares others");
     wait_until("the problem is found", PATIENCE, is_named);
     let early = scene.hosts[0].run("cluster finish-upgrade -b beanpole/member");
     assert!(early.code != Some(0) && early.stdout.contains("declares others"), "{early:?}");
+    (scene, follower)
+}
 
+#[test]
+fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
+    let rules = format!("{RULES_WITHOUT_OFF}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n");
+    let (scene, mut follower) = differing_declarations(&rules);
+    let is_named = || scene.command(0, "cluster status").contains("declares others");
     // The leader looks for problems only once a second, and forgets this one while the follower is away.
     for _ in 0..3 {
         follower.kill();
         wait_until("the problem is forgotten", PATIENCE, || !is_named());
-        follower = start_stale();
+        follower = start_stale(&scene);
         wait_until("the cluster refuses", PATIENCE, || {
             let early = scene.hosts[0].run("cluster finish-upgrade -b beanpole/member");
             assert_ne!(early.code, Some(0), "{early:?}");
             early.stdout.contains("declares others")
         });
     }
+}
+
+#[test]
+fn an_upgrade_is_not_finished_while_only_a_follower_declares_rules() {
+    let (scene, _follower) = differing_declarations("");
+    assert_eq!(scene.status(0)["level"], 6);
 }
 
 #[test]

@@ -42,13 +42,10 @@ impl Peers {
     ///
     /// # Errors
     ///
-    /// This member declares rules, and one of those declares others.
+    /// One of those members declares other rules than this one.
     pub async fn compare_rules(&self, addresses: Vec<String>) -> Result<(), String> {
-        let declaration = self.declaration();
-        if declaration.tubes.is_empty() {
-            return Ok(());
-        }
-        check_agreement(&declaration, &self.survey(addresses).await)
+        let survey = self.survey(addresses).await;
+        check_agreement(&self.declaration(), &survey)
     }
 }
 
@@ -58,10 +55,10 @@ pub(crate) async fn follow(
     declaration: &Declaration,
     survey: &Survey,
 ) -> Result<(), String> {
+    check_agreement(declaration, survey)?;
     if declaration.tubes.is_empty() {
         return Ok(());
     }
-    check_agreement(declaration, survey)?;
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
     let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
     // Read after the rules: if the rise came in between, its exemptions would otherwise be removed.
