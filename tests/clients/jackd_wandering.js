@@ -17,7 +17,7 @@ async function prepare (queue) {
 
 async function expectNoKeyAfterRefusal (members) {
   const [key, later] = [`refused-${process.pid}`, { delay: 600 }]
-  for (const payload of ['', { id: 1n }]) await assert.rejects(members.put(payload, key))
+  for (const payload of ['', { id: 1n }, { toJSON () {} }, Symbol('job')]) await assert.rejects(members.put(payload, key))
   const ids = [await members.run(queue => queue.put('a', later)), await members.put('b', key, later)]
   for (const id of ids) assert(await isDeleted(members, id))
 }

@@ -45,8 +45,8 @@ class Members {
 
   async put (payload, key, options) {
     // If jackd refused a payload after the key was sent, the next put would get that key.
-    if (!payload) throw new Error('the payload is empty')
-    const text = typeof payload === 'object' ? JSON.stringify(payload) : payload
+    const text = typeof payload === 'object' ? JSON.stringify(payload) : `${payload}`
+    if (!payload || !text) throw new Error('the payload is empty')
     return this.run(async queue => {
       await queue.createCommandHandler(() => Buffer.from(`key ${key}\r\n`), [expectKeyed])()
       return queue.put(text, { ...options })
