@@ -66,7 +66,7 @@ fn an_invited_agent_fails_fast_at_every_later_start() {
         printed.strip_prefix("beanpole agent ").unwrap()
     ));
     server.kill();
-    host.agent.end();
+    host.agent.kill();
     host.agent = host.machine.start(&line(&host.machine, ""), "ready, listening");
     let (mut client, mut forbidden) = (host.client(), host.client());
     client.expect("use mail", "USING mail");
@@ -185,7 +185,7 @@ fn an_agent_that_has_joined_with_off_waits_at_every_later_start() {
     let token = member.invite("--agent app --allow put=*");
     let mut host = AppHost::start(&format!("--foreground --join {token} --fail-after off"));
     server.kill();
-    host.agent.end();
+    host.agent.kill();
     host.agent = host.machine.start(&line(&host.machine, ""), "ready, listening");
     let mut client = host.client();
     client.send(format!("{PUT}\r\n").as_bytes()).unwrap();

@@ -16,9 +16,7 @@ const ROLLED_BACK: &str = "member 3 must not vote: its data directory was rolled
 fn snapshot(cluster: &mut Cluster) -> TempDir {
     let snapshot = tempfile::tempdir().expect("a temporary directory");
     lead(cluster, 0);
-    cluster.freeze(2);
-    copy(&cluster.data(2), &snapshot.path().join("data"));
-    cluster.thaw(2);
+    cluster.while_frozen(2, || copy(&cluster.data(2), &snapshot.path().join("data")));
     snapshot
 }
 

@@ -1,13 +1,12 @@
 //! Where a repair has to wait or cannot help, nothing is given up, and the status says what to do.
 
 use std::fs;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs, ruin_record};
+use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs, ruin_record, shell};
 use crate::metrics::get;
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -281,7 +280,7 @@ fn a_mistake_that_a_start_tolerates_prevents_no_restart() {
 #[ignore = "long: .ci/run damage"]
 fn a_leader_that_loses_its_folder_of_run_files_repairs_itself() {
     let mut scene = Scene::filled(Setup::Created);
-    fs::remove_dir_all(scene.hosts[0].data().join("runs")).unwrap();
+    scene.while_frozen(0, || fs::remove_dir_all(scene.hosts[0].data().join("runs")).unwrap());
     let mut producer = scene.client(1);
     for _ in 0..400 {
         assert!(producer.put("0 0 60", &[b'x'; 60_000]).unwrap().starts_with("INSERTED"));
@@ -301,9 +300,7 @@ fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
         let client = || Client::unix(&machine.path("socket")).unwrap();
         let mut server = start();
         put_jobs(&mut client(), 1000);
-        let done =
-            Command::new("sh").args(["-c", fault]).current_dir(machine.path("data")).status();
-        assert!(done.unwrap().success());
+        server.while_frozen(|| shell(&machine, &format!("cd data && {fault}")));
         if is_stopped {
             server.signal(Signal::TERM).unwrap();
             assert!(server.wait_for_end(PATIENCE).unwrap().success(), "{fault}");

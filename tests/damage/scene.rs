@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -141,6 +142,10 @@ impl Scene {
         self.running[host].wait_for_end(PATIENCE).expect("it exits").code()
     }
 
+    pub(super) fn while_frozen(&self, host: usize, action: impl FnOnce()) {
+        self.running[host].while_frozen(action);
+    }
+
     pub(super) fn pid(&self, host: usize) -> u32 {
         self.running[host].pid()
     }
@@ -236,6 +241,12 @@ impl Scene {
 
 fn address(machine: &Machine) -> String {
     format!("127.0.0.1:{}", machine.port + 90)
+}
+
+#[track_caller]
+pub(super) fn shell(machine: &Machine, script: &str) {
+    let done = Command::new("sh").args(["-c", script]).current_dir(machine.path("")).status();
+    assert!(done.expect("sh exists").success(), "{script}");
 }
 
 pub(super) fn body(id: u64) -> String {

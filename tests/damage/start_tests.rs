@@ -2,11 +2,10 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::chown;
-use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::scene::{Scene, Setup, expect_jobs, put_jobs};
+use super::scene::{Scene, Setup, expect_jobs, put_jobs, shell};
 use crate::support::{
     Client, MEMBER, Machine, PATIENCE, Process, left_out, wait_for_log, wait_until,
 };
@@ -36,11 +35,6 @@ fn filled() -> (Machine, Process) {
     (machine, server)
 }
 
-fn shell(machine: &Machine, script: &str) {
-    let done = Command::new("sh").args(["-c", script]).current_dir(machine.path("")).status();
-    assert!(done.expect("sh exists").success(), "{script}");
-}
-
 fn stop(mut server: Process) {
     server.signal(Signal::TERM).expect("it runs");
     assert!(server.wait_for_end(PATIENCE).expect("it exits").success());
@@ -62,7 +56,7 @@ fn a_server_whose_status_says_ok_starts_again_with_its_jobs() {
         "truncate -s 100 data/checkpoints/checkpoint-*",
     ] {
         let (machine, mut server) = filled();
-        shell(&machine, fault);
+        server.while_frozen(|| shell(&machine, fault));
         wait_until(fault, PATIENCE, || machine.run(STATUS).code == Some(0));
         server.kill();
         let _server = start(&machine);
@@ -75,7 +69,7 @@ fn a_stop_saves_the_jobs_into_an_emptied_or_new_directory() {
     for fault in ["rm -r data/*", "rm -r data", "rm -r data && mkdir data", "rm data/checkpoints/*"]
     {
         let (machine, server) = filled();
-        shell(&machine, fault);
+        server.while_frozen(|| shell(&machine, fault));
         stop(server);
         let _server = start(&machine);
         expect_jobs(&mut client(&machine), JOBS);
@@ -85,7 +79,7 @@ fn a_stop_saves_the_jobs_into_an_emptied_or_new_directory() {
 #[test]
 fn a_deleted_directory_is_written_again_without_a_request() {
     let (machine, mut server) = filled();
-    shell(&machine, "rm -r data");
+    server.while_frozen(|| shell(&machine, "rm -r data"));
     wait_until("it answers, and is whole", 2 * PATIENCE, || machine.run(STATUS).code == Some(0));
     assert_eq!(machine.run("-b data -l unix:other").code, Some(10), "it is locked again");
     server.kill();
@@ -99,7 +93,7 @@ fn a_deleted_directory_is_not_created_in_another_parent() {
     shell(&machine, "mkdir volume && echo \"data_dir = 'volume/data'\" > config");
     let server = start(&machine);
     put_jobs(&mut client(&machine), JOBS);
-    shell(&machine, "rm -r volume && mkdir volume");
+    server.while_frozen(|| shell(&machine, "rm -r volume && mkdir volume"));
     wait_for_log(|| machine.log(), "its data directory volume/data was deleted");
     shell(&machine, "! test -e volume/data && mkdir volume/data");
     stop(server);
@@ -114,7 +108,7 @@ fn the_files_of_another_server_are_reported_and_left_alone() {
     shell(&machine, "mv data other");
     let server = start(&machine);
     put_jobs(&mut client(&machine), 3);
-    shell(&machine, "rm -r data/* && cp -a other/* data/");
+    server.while_frozen(|| shell(&machine, "rm -r data/* && cp -a other/* data/"));
     wait_until("it answers", PATIENCE, || machine.run(STATUS).code == Some(1));
     expect_refusal(&machine, STATUS, "files in data were replaced");
     stop(server);
@@ -140,12 +134,13 @@ fn an_older_copy_of_the_log_is_a_problem_until_it_is_moved_away() {
         stop(start(&machine));
         let server = start(&machine);
         if is_copied_live {
-            shell(&machine, "rm -r older && mkdir older && cp data/wal/hard data/wal/log-* older");
+            let copy = "rm -r older && mkdir older && cp data/wal/hard data/wal/log-* older";
+            server.while_frozen(|| shell(&machine, copy));
         }
         put_jobs(&mut client(&machine), JOBS);
         // The server's next write would repair a file that was overwritten in place.
         wait_until(fault, PATIENCE, || {
-            shell(&machine, fault);
+            server.while_frozen(|| shell(&machine, fault));
             machine.run(STATUS).stdout.contains("files in data/wal were replaced")
         });
         shell(&machine, "mv data/wal aside");
@@ -193,13 +188,11 @@ fn a_directory_that_a_start_could_not_write_to_is_a_problem() {
 
 #[test]
 fn a_moved_directory_is_a_problem_and_no_queue_is_written_in_its_place() {
-    let (machine, _server) = filled();
-    shell(&machine, "mv data moved && mkdir data");
+    let (machine, server) = filled();
+    server.while_frozen(|| shell(&machine, "mv data moved && mkdir data"));
     expect_refusal(&machine, &STATUS.replace("data", "moved"), "was moved or unmounted");
-    shell(
-        &machine,
-        "! test -e data/identity -o -e data/checkpoints && rm -r data && mv moved data",
-    );
+    let undo = "! test -e data/identity -o -e data/checkpoints && rm -r data && mv moved data";
+    server.while_frozen(|| shell(&machine, undo));
     machine.output(STATUS);
 }
 

@@ -102,7 +102,7 @@ fn a_created_cluster_becomes_a_declared_one_and_keeps_its_jobs() {
     let mut server =
         first.start(&first.on_loopback("cluster create -z 1M"), crate::support::CREATED);
     first.output("tube put mail x");
-    server.end();
+    server.kill();
     let declaration = scene.shared.path("cluster.toml");
     let line =
         format!("member --declaration {} --address {}", declaration.display(), scene.address(0));

@@ -110,14 +110,14 @@ fn move_twice(source: &Machine, line: &str, words: &str) -> u64 {
     let (member, _server) = Machine::created("");
     let (operator, mut server) = (log_in(&member), source.serve(line, words));
     source.output(&format!("tube put mail x {MEMBER}"));
-    server.end();
+    server.kill();
     let copied = source.program("cp".as_ref()).args(["-a", "beanpole/member", "copy"]).status();
     assert!(copied.is_ok_and(|it| it.success()));
     let moving = format!("move --from unix:{}", source.data().join("client.sock").display());
     server = source.serve(line, words);
     let socket = member.data().join("client.sock");
     assert_eq!(member.json(&format!("{moving} --to unix:{}", socket.display()))["jobs"], 1);
-    server.end();
+    server.kill();
     fs::remove_dir_all(source.data())
         .and_then(|()| fs::rename(source.path("copy"), source.data()))
         .expect("they are ours");
@@ -156,10 +156,12 @@ fn an_operator_passes_over_a_member_without_a_quorum() {
 
 #[test]
 fn a_backup_passes_over_a_member_that_cannot_write_a_checkpoint() {
-    let ((first, _server), second) = (Machine::created(""), Machine::new());
+    let ((first, server), second) = (Machine::created(""), Machine::new());
     let (_other, operator) = (second.join(&first, ""), log_in(&first));
     let checkpoints = first.data().join("checkpoints");
-    fs::remove_dir_all(&checkpoints).and_then(|()| fs::write(&checkpoints, "")).unwrap();
+    server.while_frozen(|| {
+        fs::remove_dir_all(&checkpoints).and_then(|()| fs::write(&checkpoints, "")).unwrap();
+    });
     let servers = format!("--server {},{}", address(&first), address(&second));
     operator.output(&format!("backup --to copy --profile default {servers}"));
     wait_for_log(|| first.log(), "no checkpoint could be made");

@@ -186,6 +186,6 @@ fn a_member_does_not_replace_a_running_one_and_a_stopped_one_is_unreachable() {
     let line = second.joining(&first);
     let mut joined = second.serve(&line, JOINED);
     expect_refusal(&second, &format!("{line} --replace 1"), "is already member 2");
-    joined.end();
+    joined.kill();
     assert_eq!(second.run("cluster status").code, Some(69));
 }

@@ -182,7 +182,7 @@ fn another_invitation_does_not_take_a_host_back_to_a_disk_from_before_a_rotation
     let ((member, mut server), host) = (Machine::created(""), Machine::new());
     let token = member.invite(FLEET);
     let start = || member.start("--config beanpole/member/config.toml", "ready, listening");
-    server.end();
+    server.kill();
     let copied = member.program("cp".as_ref()).args(["-a", "beanpole/member", "copy"]).status();
     assert!(copied.unwrap().success());
     server = start();

@@ -117,7 +117,7 @@ fn stopped_member() -> Machine {
     let (member, mut server) = Machine::created("");
     member.output("tube put mail x");
     member.output("backup --to copy");
-    server.end();
+    server.kill();
     member
 }
 

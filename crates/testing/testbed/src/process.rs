@@ -6,7 +6,7 @@ use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::clock::now;
 
@@ -63,6 +63,22 @@ impl Process {
         Ok(kill_process(Pid::from_child(&self.0), signal)?)
     }
 
+    /// Runs `action` while no thread of the process runs. A server writes and repairs its files at any time, so that an
+    /// `rm -r` or a `cp` beside it can fail.
+    ///
+    /// # Panics
+    ///
+    /// The process has ended.
+    pub fn while_frozen(&self, action: impl FnOnce()) {
+        self.signal(Signal::STOP).expect("the process runs");
+        // Each thread first completes its system call. `NOWAIT` leaves an exit status to `Child`.
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let event = waitid(WaitId::Pid(Pid::from_child(&self.0)), events);
+        assert!(matches!(event, Ok(Some(it)) if it.stopped()), "the process has ended: {event:?}");
+        action();
+        self.signal(Signal::CONT).expect("the process is frozen");
+    }
+
     /// Its exit status. `None` while it runs.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.0.try_wait().expect("a child can be waited for")
@@ -105,7 +121,7 @@ impl Process {
         }
     }
 
-    /// Sends SIGKILL, and does not wait for the end.
+    /// Sends SIGKILL, and does not wait for the end. The process may still have its ports and locks, and change its files.
     pub fn end(&mut self) {
         // This fails if the process has ended already.
         drop(self.0.kill());

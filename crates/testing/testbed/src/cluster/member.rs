@@ -209,15 +209,19 @@ impl Member {
         has("tcp", &wanted) || (address == 0 && has("tcp6", &wildcard))
     }
 
+    /// The process of a member that was started.
+    pub(super) fn process(&self) -> &Process {
+        self.process.as_ref().expect("the member was started")
+    }
+
     /// The id of the process.
     pub(super) fn pid(&self) -> u32 {
-        self.process.as_ref().expect("the member was started").pid()
+        self.process().pid()
     }
 
     /// Sends a signal to the process.
     pub(super) fn signal(&self, signal: Signal) {
-        let process = self.process.as_ref().expect("the member was started");
-        process.signal(signal).expect("a child of ours can be signalled");
+        self.process().signal(signal).expect("a child of ours can be signalled");
     }
 
     /// Kills the process with SIGKILL, and waits for its end.
