@@ -192,12 +192,24 @@ fn a_restored_member_takes_the_port_of_its_declaration() {
     assert_eq!(scene.status(1)["jobs"], 1);
 }
 
-#[test]
-fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_off() {
+const RULES_WITHOUT_OFF: &str = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
+
+fn rules_with_off() -> String {
+    format!("{RULES_WITHOUT_OFF}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n")
+}
+
+/// The first host has a queue of the last release, whose level has not risen yet.
+fn upgraded_scene() -> Scene {
     let scene = Scene::new(3);
     crate::released::place_last_release("hidden", &scene.hosts[0].data());
     scene.hosts[0].create("").kill();
-    scene.declare(3, "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n");
+    scene
+}
+
+#[test]
+fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_off() {
+    let scene = upgraded_scene();
+    scene.declare(3, RULES_WITHOUT_OFF);
     (0..3).for_each(|host| scene.start(host));
     scene.until_voting(3);
     let is_named = || scene.command(0, "cluster status").contains("add max_jobs");
@@ -210,8 +222,6 @@ fn a_restarted_follower_does_not_finish_the_upgrade_of_a_declaration_that_lacks_
     assert!(early.code != Some(0) && early.stdout.contains("add max_jobs"), "{early:?}");
 }
 
-const RULES_WITHOUT_OFF: &str = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
-
 /// Starts the second host with the declaration that [`differing_declarations`] has left for it.
 fn start_stale(scene: &Scene) -> Process {
     let stale = member(scene, 1).replace("cluster.toml", "stale.toml");
@@ -220,9 +230,7 @@ fn start_stale(scene: &Scene) -> Process {
 
 /// An upgraded cluster that refuses `finish-upgrade`, and its follower, which declares other rules than the leader.
 fn differing_declarations(rules_of_leader: &str) -> (Scene, Process) {
-    let scene = Scene::new(3);
-    crate::released::place_last_release("hidden", &scene.hosts[0].data());
-    scene.hosts[0].create("").kill();
+    let scene = upgraded_scene();
     scene.declare(2, RULES_WITHOUT_OFF);
     fs::copy(scene.shared.path("cluster.toml"), scene.shared.path("stale.toml")).unwrap();
     scene.declare(2, rules_of_leader);
@@ -237,8 +245,7 @@ fn differing_declarations(rules_of_leader: &str) -> (Scene, Process) {
 
 #[test]
 fn an_upgrade_is_not_finished_while_only_the_leader_declares_off() {
-    let rules = format!("{RULES_WITHOUT_OFF}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n");
-    let (scene, mut follower) = differing_declarations(&rules);
+    let (scene, mut follower) = differing_declarations(&rules_with_off());
     let is_named = || scene.command(0, "cluster status").contains("declares others");
     // The leader looks for problems only once a second, and forgets this one while the follower is away.
     for _ in 0..3 {
@@ -261,11 +268,8 @@ fn an_upgrade_is_not_finished_while_only_a_follower_declares_rules() {
 
 #[test]
 fn no_time_is_promised_for_the_level_while_the_declaration_lacks_off() {
-    let scene = Scene::new(3);
-    crate::released::place_last_release("hidden", &scene.hosts[0].data());
-    scene.hosts[0].create("").kill();
-    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
-    scene.declare(1, rules);
+    let scene = upgraded_scene();
+    scene.declare(1, RULES_WITHOUT_OFF);
     scene.start(0);
     scene.until_voting(1);
     let status = || scene.command(0, "cluster status");
@@ -273,18 +277,15 @@ fn no_time_is_promised_for_the_level_while_the_declaration_lacks_off() {
     assert!(!status().contains("is activated in"), "{}", status());
     let early = scene.hosts[0].run("tube set other max_deliveries=3 -b beanpole/member");
     assert!(early.code != Some(0) && format!("{early:?}").contains("add max_jobs"), "{early:?}");
-    scene.declare(1, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    scene.declare(1, &rules_with_off());
     wait_until("the time is shown", PATIENCE, || status().contains("is activated in 24 h"));
 }
 
 #[test]
 fn the_level_does_not_rise_after_its_day_while_the_declaration_lacks_off() {
-    let scene = Scene::new(3);
-    crate::released::place_last_release("hidden", &scene.hosts[0].data());
-    scene.hosts[0].create("").kill();
+    let scene = upgraded_scene();
     crate::released::rewrite_day(&scene.hosts[0], 86_400, false);
-    let rules = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
-    scene.declare(1, rules);
+    scene.declare(1, RULES_WITHOUT_OFF);
     scene.start(0);
     scene.until_voting(1);
     let is_named = || scene.command(0, "cluster status").contains("add max_jobs");
@@ -292,18 +293,15 @@ fn the_level_does_not_rise_after_its_day_while_the_declaration_lacks_off() {
     // The leader considers the rise once a second.
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert_eq!(scene.status(0)["level"], 6);
-    scene.declare(1, &format!("{rules}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    scene.declare(1, &rules_with_off());
     wait_until("the level rises", PATIENCE, || scene.status(0)["level"] == 7);
 }
 
 #[test]
 fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rules() {
-    let scene = Scene::new(3);
+    let scene = upgraded_scene();
     let host = &scene.hosts[0];
-    crate::released::place_last_release("hidden", &host.data());
-    host.create("").kill();
-    let broad = "[tubes.'*']\nmax_jobs = 9\n[tubes.a]\nrate = '1/s'\n";
-    scene.declare(1, broad);
+    scene.declare(1, RULES_WITHOUT_OFF);
     scene.start(0);
     scene.until_voting(1);
     scene.command(0, "tube set a* max_reserved=4");
@@ -315,7 +313,7 @@ fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rul
     let early = host.run("cluster finish-upgrade -b beanpole/member");
     assert!(early.code != Some(0) && early.stdout.contains("add max_jobs"), "{early:?}");
 
-    scene.declare(1, &format!("{broad}max_jobs = 'off'\n[tubes.b]\nmax_jobs = 'off'\n"));
+    scene.declare(1, &rules_with_off());
     wait_until("the problem has ended", PATIENCE, || !status().contains("inherit"));
     let shown = |tube: &str| scene.command(0, &format!("tube show {tube}"));
     wait_until("the rules are set", PATIENCE, || shown("*").contains("max_jobs  9"));
@@ -327,7 +325,7 @@ fn a_declaration_is_told_to_add_off_before_the_rise_and_its_tubes_keep_their_rul
     assert_eq!(["a", "b", "c"].map(has_limit), [false, false, true]);
     wait_until("only the declared rules are left", PATIENCE, || !shown("b").contains("coalesce"));
     assert!(shown("b").contains("max_jobs  off"), "{}", shown("b"));
-    scene.declare(1, broad);
+    scene.declare(1, RULES_WITHOUT_OFF);
     wait_until("the tube inherits", PATIENCE, || has_limit("a"));
     assert!(!status().contains("inherit"));
 }
