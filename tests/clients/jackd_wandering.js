@@ -18,6 +18,9 @@ async function prepare (queue) {
 async function expectNoKeyAfterRefusal (members) {
   const [key, later] = [`refused-${process.pid}`, { delay: 600 }]
   for (const payload of ['', { id: 1n }, { toJSON () {} }, Symbol('job')]) await assert.rejects(members.put(payload, key))
+  for (const options of [{ priority: Symbol('high') }, { delay: 'x' }, { ttr: -1 }, { ttr: 1.5 }, { priority: 2 ** 32 }]) {
+    await assert.rejects(members.put('c', key, options), /whole number/)
+  }
   const ids = [await members.run(queue => queue.put('a', later)), await members.put('b', key, later)]
   for (const id of ids) assert(await isDeleted(members, id))
 }

@@ -47,6 +47,11 @@ class Members {
     // If jackd refused a payload after the key was sent, the next put would get that key.
     const text = typeof payload === 'object' ? JSON.stringify(payload) : `${payload}`
     if (!payload || !text) throw new Error('the payload is empty')
+    // After a bad number, the server would read the body as a command, and each later call would get an earlier reply.
+    for (const name of ['priority', 'delay', 'ttr']) {
+      const number = String(options?.[name] || 0)
+      if (!/^\d+$/.test(number) || number >= 2 ** 32) throw new Error(`${name} must be a whole number below 2^32`)
+    }
     return this.run(async queue => {
       await queue.createCommandHandler(() => Buffer.from(`key ${key}\r\n`), [expectKeyed])()
       return queue.put(text, { ...options })
