@@ -9,7 +9,7 @@ use crate::support::{PATIENCE, cluster_of};
 /// answer some commands.
 const PUTS_BETWEEN: usize = 20;
 
-pub(super) fn copy(from: &Path, to: &Path) {
+fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
     assert!(copied.expect("cp runs").success(), "{from:?} is copied to {to:?}");
 }

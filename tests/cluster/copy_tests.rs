@@ -1,11 +1,7 @@
 //! A member is started from an older copy of its data directory, or beside its original.
 
-use std::fs;
-use std::path::Path;
-
 use tempfile::TempDir;
 
-use super::backup_tests::copy;
 use super::scene::{Keepers, lead};
 use crate::support::{Cluster, PATIENCE, cluster_command, cluster_of, run_to_end, wait_for_log};
 
@@ -14,17 +10,8 @@ const ROLLED_BACK: &str = "member 3 must not vote: its data directory was rolled
 
 /// Copies the directory of the third member, as a snapshot of its machine would.
 fn snapshot(cluster: &mut Cluster) -> TempDir {
-    let snapshot = tempfile::tempdir().expect("a temporary directory");
     lead(cluster, 0);
-    cluster.while_frozen(2, || copy(&cluster.data(2), &snapshot.path().join("data")));
-    snapshot
-}
-
-fn start_from(cluster: &mut Cluster, member: usize, snapshot: &Path) {
-    cluster.kill(member);
-    fs::remove_dir_all(cluster.data(member)).expect("the test owns the path");
-    copy(&snapshot.join("data"), &cluster.data(member));
-    cluster.spawn(member);
+    cluster.snapshot(2).expect("its files can be copied")
 }
 
 fn put(cluster: &Cluster, member: usize) {
@@ -46,7 +33,7 @@ fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
     cluster.kill(1);
     put(&cluster, 2);
     cluster.restart(1);
-    start_from(&mut cluster, 2, snapshot.path());
+    cluster.roll_back(2, &snapshot).unwrap();
     expect_exit(&mut cluster, 2, ROLLED_BACK);
     cluster.wait_for("the status to name the cause", PATIENCE, |it| {
         let status = run_to_end(&mut cluster_command(&it.data(1), &["status"])).unwrap().stdout;
@@ -75,7 +62,7 @@ fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
     std::thread::sleep(std::time::Duration::from_millis(1500));
     cluster.kill(2);
     cluster.kill(0);
-    start_from(&mut cluster, 2, snapshot.path());
+    cluster.roll_back(2, &snapshot).unwrap();
     expect_exit(&mut cluster, 2, ROLLED_BACK);
     assert_ne!(cluster.status(1).unwrap().leader, Some(2));
     cluster.restart(0);
@@ -90,7 +77,7 @@ fn a_clone_exits_and_the_original_keeps_its_clients() {
     let keepers = Keepers::at(&cluster, &[2]);
     for leader in [0, 2] {
         lead(&mut cluster, leader);
-        start_from(&mut cluster, clone, snapshot.path());
+        cluster.roll_back(clone, &snapshot).unwrap();
         expect_exit(&mut cluster, clone, "is a clone of member 3");
     }
     keepers.check(&cluster, 0);

@@ -69,14 +69,15 @@ impl Process {
     /// # Panics
     ///
     /// The process has ended.
-    pub fn while_frozen(&self, action: impl FnOnce()) {
+    pub fn while_frozen<T>(&self, action: impl FnOnce() -> T) -> T {
         self.signal(Signal::STOP).expect("the process runs");
         // Each thread first completes its system call. `NOWAIT` leaves an exit status to `Child`.
         let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         let event = waitid(WaitId::Pid(Pid::from_child(&self.0)), events);
         assert!(matches!(event, Ok(Some(it)) if it.stopped()), "the process has ended: {event:?}");
-        action();
+        let result = action();
         self.signal(Signal::CONT).expect("the process is frozen");
+        result
     }
 
     /// Its exit status. `None` while it runs.

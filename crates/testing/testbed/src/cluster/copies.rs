@@ -11,17 +11,16 @@ use super::{Cluster, number};
 use crate::{Process, run};
 
 impl Cluster {
-    /// Copies a member's data directory while its process is paused.
+    /// Copies a member's data directory while its process is paused. Its disk must not hang, or it never pauses.
     ///
     /// # Errors
     ///
     /// The files cannot be copied.
     pub fn snapshot(&mut self, member: usize) -> Result<TempDir, String> {
         let snapshot = tempfile::tempdir().map_err(|error| error.to_string())?;
-        self.freeze(member);
-        let copied = copy(&self.data(member), &snapshot.path().join("data"));
-        self.thaw(member);
-        copied.map(|()| snapshot)
+        let (from, to) = (self.data(member), snapshot.path().join("data"));
+        self.members[member].process().while_frozen(|| copy(&from, &to))?;
+        Ok(snapshot)
     }
 
     /// Kills a member, and starts it from a snapshot.

@@ -476,12 +476,6 @@ impl Cluster {
         self.members[member].is_frozen = true;
     }
 
-    /// Runs `action` while no thread of a member runs. [`Self::freeze`] does not wait for that, because a thread whose
-    /// disk hangs cannot stop.
-    pub fn while_frozen(&self, member: usize, action: impl FnOnce()) {
-        self.members[member].process().while_frozen(action);
-    }
-
     /// Lets a frozen member go on.
     pub fn thaw(&mut self, member: usize) {
         self.members[member].signal(Signal::CONT);
