@@ -1,10 +1,13 @@
 //! The files of a demo: a secret, and for each member a configuration file and a data directory. Existing
 //! files are used again.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+
+use tokio::net::TcpSocket;
 
 use super::error::{DemoError, io_error};
 use beanpole_config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
@@ -31,13 +34,14 @@ const CONSOLE_PORT_OFFSET: u16 = 80;
 
 const CONFIG_NAME: &str = "config.toml";
 
-/// The directory of a demo. It is locked until this is dropped.
+/// The directory and the ports of a demo. No other demo takes them until this is dropped.
 pub(super) struct Layout {
     pub(super) dir: PathBuf,
     pub(super) places: Vec<Place>,
     /// The demo also works without these two.
     pub(super) agent_port: Result<u16, DemoError>,
     pub(super) console_port: Result<u16, DemoError>,
+    _ports: Ports,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -89,7 +93,7 @@ impl Layout {
         let first = places[0].client_port;
         let [agent_port, console_port] = [AGENT_PORT_OFFSET, CONSOLE_PORT_OFFSET]
             .map(|offset| ports.take(first.checked_add(offset).filter(|_| port != Some(0))));
-        Ok(Self { dir, places, agent_port, console_port, _lock: lock })
+        Ok(Self { dir, places, agent_port, console_port, _ports: ports, _lock: lock })
     }
 }
 
@@ -183,10 +187,11 @@ fn port_of(address: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.parse().ok().filter(|port| *port != 0)
 }
 
-/// The ports of all members. They are bound until all are chosen, so that none is chosen twice.
+/// The ports of a demo. A member does not listen while it starts, and not after it was killed, so its ports would look
+/// free to another demo. Each is therefore bound here, with `SO_REUSEADDR`, which still lets the member listen there.
 #[derive(Default)]
 struct Ports {
-    held: Vec<TcpListener>,
+    held: BTreeMap<u16, TcpSocket>,
 }
 
 impl Ports {
@@ -203,15 +208,28 @@ impl Ports {
             let mut bytes = [0; 2];
             beanpole_system::random::fill(&mut bytes);
             tried = CHOSEN_PORTS.start + u16::from_le_bytes(bytes) % span;
-            if let Ok(port) = self.hold(tried) {
+            // Without `SO_REUSEADDR`, binding also fails for a port that another demo holds.
+            if let Ok(port) = TcpSocket::new_v4().and_then(|socket| self.bind(socket, tried)) {
                 return Ok(port);
             }
         }
         Err(DemoError::Port { port: tried, source: io::ErrorKind::AddrInUse.into() })
     }
 
+    /// Takes a port on which nobody listens. Closed connections of an earlier demo may still use it.
     fn hold(&mut self, port: u16) -> io::Result<u16> {
-        self.held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, port))?);
+        if self.held.contains_key(&port) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        self.bind(socket, port)
+    }
+
+    fn bind(&mut self, socket: TcpSocket, port: u16) -> io::Result<u16> {
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+        socket.set_reuseaddr(true)?;
+        self.held.insert(port, socket);
         Ok(port)
     }
 }
@@ -221,6 +239,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::ffi::OsString;
     use std::fs;
+    use std::net::TcpListener;
 
     use super::*;
     use crate::commands::server::Arguments;
@@ -287,6 +306,25 @@ mod tests {
         let _taken = TcpListener::bind(("127.0.0.1", place.member_port)).unwrap();
         let error = Layout::prepare(dir.path(), Some(0)).err().unwrap();
         assert!(error.to_string().contains("another demo with --dir"), "{error}");
+    }
+
+    #[test]
+    fn no_port_of_a_demo_is_chosen_by_another_and_its_members_can_listen() {
+        let (dir, _alone) = (tempfile::tempdir().unwrap(), PORTS.lock());
+        // 400 independent choices among 12,000 ports are all different in about one of 800 runs.
+        let demos = Vec::from_iter(
+            (0..50).map(|it| Layout::prepare(&dir.path().join(it.to_string()), Some(0)).unwrap()),
+        );
+        let mut ports = BTreeSet::new();
+        for demo in &demos {
+            let members = demo.places.iter().flat_map(|it| [it.client_port, it.member_port]);
+            let others = [&demo.agent_port, &demo.console_port].map(|it| *it.as_ref().unwrap());
+            for port in members.chain(others) {
+                assert!(ports.insert(port), "{port} was chosen twice");
+                TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+            }
+        }
+        assert_eq!(ports.len(), 400);
     }
 
     #[test]
