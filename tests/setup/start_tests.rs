@@ -1,4 +1,4 @@
-//! Accidental second starts, and commands that are repeated with another port.
+//! A slow first start, accidental second starts, and commands that are repeated with another port.
 
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use beanpole_testbed::slow_fsync;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, printed_token};
@@ -18,6 +19,16 @@ fn a_second_start_leaves_the_unix_socket_of_a_member_alone() {
     assert_eq!(ended.code, Some(111), "{ended:?}");
     let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
     assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
+}
+
+#[test]
+fn clients_can_connect_as_soon_as_a_cluster_on_a_slow_disk_is_created() {
+    let mut member = Machine::new();
+    let library = slow_fsync(&member.path(""), Duration::from_millis(200)).unwrap();
+    member.variables.push(("LD_PRELOAD".to_owned(), library.display().to_string()));
+    let _server = member.create("");
+    let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
+    assert_eq!(client.put("0 0 60", b"x").unwrap(), "INSERTED 1");
 }
 
 #[test]

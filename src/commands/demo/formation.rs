@@ -9,12 +9,12 @@ use super::layout::Place;
 use beanpole_admin::{ask_to_the_end, status_when};
 use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request};
 
-/// How often a client tries to connect to a member, and the pause between: 60 s.
+/// How often a client tries to connect to the agent, and the pause between: 60 s.
 const TRIES_MAX: u32 = 1200;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Begins a cluster if all members wait, adds the waiting ones to it, and returns the ids of all, in the order
-/// of `places`. `check` is called again and again, and has to fail if a member has ended.
+/// Begins a cluster if all members wait, adds the waiting ones to it, and waits until all serve. Returns their ids, in
+/// the order of `places`. `check` is called again and again, and has to fail if a member has ended.
 pub(super) async fn form(
     places: &[Place],
     mut check: impl FnMut() -> Result<(), DemoError>,
@@ -37,46 +37,31 @@ pub(super) async fn form(
             first
         }
     };
+    let is_serving = |status: &ClusterStatus| status.phase == PHASE_SERVING;
     for place in waiting {
-        until(contact, "serving", &mut check, |status| status.phase == PHASE_SERVING).await?;
+        until(contact, "serving", &mut check, is_serving).await?;
         let add = Request::Add { address: place.member_address() };
         request(contact, &add, &format!("add member {}", place.number)).await?;
     }
     let mut ids = Vec::new();
     for place in places {
-        let is_member = |status: &ClusterStatus| status.this_member != 0;
-        ids.push(until(place, "a member", &mut check, is_member).await?.this_member);
+        ids.push(until(place, "serving", &mut check, is_serving).await?.this_member);
     }
     Ok(ids)
 }
 
-/// Waits until clients can connect to all members. A member opens its port a moment after it was added.
-/// `check` is as in [`form`].
-pub(super) async fn serving(
-    places: &[Place],
-    mut check: impl FnMut() -> Result<(), DemoError>,
-) -> Result<(), DemoError> {
-    for place in places {
-        if !accepts(&place.client_address(), &mut check).await? {
-            return Err(slow(place, "serving"));
-        }
-    }
-    Ok(())
-}
-
 /// Waits until `address` accepts a connection, and returns whether it has in time.
-pub(super) async fn accepts<E>(
-    address: &str,
-    mut check: impl FnMut() -> Result<(), E>,
-) -> Result<bool, E> {
+pub(super) async fn accepts(address: &str, mut has_ended: impl FnMut() -> bool) -> bool {
     for _ in 0..TRIES_MAX {
         if TcpStream::connect(address).await.is_ok() {
-            return Ok(true);
+            return true;
         }
-        check()?;
+        if has_ended() {
+            break;
+        }
         tokio::time::sleep(PAUSE).await;
     }
-    Ok(false)
+    false
 }
 
 /// Waits until `is_so` accepts the status of a member.
@@ -86,7 +71,8 @@ async fn until(
     check: &mut impl FnMut() -> Result<(), DemoError>,
     is_so: impl Fn(&ClusterStatus) -> bool,
 ) -> Result<ClusterStatus, DemoError> {
-    status_when(&place.data, check, is_so).await?.ok_or_else(|| slow(place, what))
+    let slow = || DemoError::Slow { number: place.number, what, log: place.log.clone() };
+    status_when(&place.data, check, is_so).await?.ok_or_else(slow)
 }
 
 async fn request(place: &Place, request: &Request, what: &str) -> Result<(), DemoError> {
@@ -94,10 +80,6 @@ async fn request(place: &Place, request: &Request, what: &str) -> Result<(), Dem
         Reply::Refused { reason, .. } => Err(DemoError::Refused { what: what.to_owned(), reason }),
         _ => Ok(()),
     }
-}
-
-fn slow(place: &Place, what: &'static str) -> DemoError {
-    DemoError::Slow { number: place.number, what, log: place.log.clone() }
 }
 
 #[cfg(test)]

@@ -108,10 +108,9 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
         processes.push(Process::member(place, console)?);
     }
     tell(&format!("starting three members in {}", layout.dir.display()));
-    let mut check =
+    let check =
         || processes.iter_mut().zip(&layout.places).try_for_each(|(it, place)| it.check(place));
-    let ids = formation::form(&layout.places, &mut check).await?;
-    formation::serving(&layout.places, &mut check).await?;
+    let ids = formation::form(&layout.places, check).await?;
     let listed: Vec<_> = layout.places.iter().zip(&ids).zip(&*processes).map(listed).collect();
     let agent = start_agent(layout, processes).await?;
     let agent_port = layout.agent_port.as_ref().ok().copied().filter(|_| agent.is_some());
@@ -160,7 +159,7 @@ async fn start_agent(
     let Some(address) = address_for("an agent", &layout.agent_port) else { return Ok(None) };
     let log = layout.dir.join("agent.log");
     let mut agent = Process::agent(&layout.places, &address, &log)?;
-    if formation::accepts(&address, || agent.ended().map_or(Ok(()), Err)).await != Ok(true) {
+    if !formation::accepts(&address, || agent.ended().is_some()).await {
         tell(&format!("warning: the demo runs without an agent: see {}", log.display()));
         return Ok(None);
     }

@@ -42,6 +42,10 @@ pub trait SessionHost: Send + Sync {
     /// Close all connections without a reply: this member may no longer answer clients, or has
     /// skipped the outcomes of their ops.
     fn close_all(&self);
+    /// Whether new clients are refused, because this member could not answer them. They then fail over or retry.
+    fn turns_away(&self) -> bool {
+        false
+    }
     /// Completes when each connection that has input now, or was closed, has had its turn.
     fn connections_served(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         // The runtime polls all sockets before a task that has yielded continues.

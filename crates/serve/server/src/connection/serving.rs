@@ -14,6 +14,7 @@ use crate::access::{ANONYMOUS, Access};
 use crate::context::{Admitted, Client as _, ServerContext};
 use crate::options::TlsConfig;
 use beanpole_metrics::Cause;
+use beanpole_raft::SessionHost as _;
 use beanpole_tls::{Failure, Stream};
 
 /// How long the TLS handshake may take, with the wait for its turn.

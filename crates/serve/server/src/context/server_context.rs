@@ -96,7 +96,7 @@ pub(crate) struct ServerContext {
     recovering: AtomicBool,
     /// The uptime at which it began to serve, if that followed a crash loop.
     served_after_crashes: OnceLock<Duration>,
-    /// New connections are closed at once.
+    /// The ports are closed. One that cannot be closed ends its new connections at once.
     turns_away: AtomicBool,
     stopping: AtomicBool,
     entry_time: AtomicU64,
@@ -138,7 +138,7 @@ impl ServerContext {
             awaits_peers: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
             served_after_crashes: OnceLock::new(),
-            turns_away: AtomicBool::new(false),
+            turns_away: AtomicBool::new(true),
             stopping: AtomicBool::new(false),
             entry_time: AtomicU64::new(0),
         }
@@ -147,12 +147,6 @@ impl ServerContext {
     /// The largest body of a put, bytes.
     pub(crate) fn job_size_max(&self) -> u32 {
         self.facts.settings.job_size_max
-    }
-
-    /// Whether new connections are closed at once, because this member could not answer them. Clients then fail over or
-    /// retry.
-    pub(crate) fn turns_away(&self) -> bool {
-        self.incarnation.is_over() || self.turns_away.load(Ordering::Relaxed)
     }
 
     /// The id of this member.
@@ -461,6 +455,10 @@ impl SessionHost for ServerContext {
 
     fn close_all(&self) {
         self.clients.cut();
+    }
+
+    fn turns_away(&self) -> bool {
+        self.incarnation.is_over() || self.turns_away.load(Ordering::Relaxed)
     }
 
     fn connections_served(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

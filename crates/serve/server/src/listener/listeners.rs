@@ -92,6 +92,7 @@ impl Drop for Listeners {
 impl Listeners {
     /// Starts accepting clients.
     pub(crate) fn open(&mut self) -> Result<(), BindError> {
+        self.server.turn_away(false);
         self.ports.iter_mut().try_for_each(|port| port.open(&self.server))
     }
 
@@ -114,9 +115,6 @@ impl Listeners {
     /// connections are closed at once.
     pub(crate) async fn lease_changed(&mut self, lease_state: LeaseState) -> Result<(), BindError> {
         let closes = self.closes;
-        if lease_state == LeaseState::Valid {
-            self.server.turn_away(false);
-        }
         match lease_state {
             LeaseState::Expired => {
                 tracing::warn!(
@@ -135,6 +133,7 @@ impl Listeners {
                 }
             }
             LeaseState::Valid => {
+                self.server.turn_away(false);
                 if self.ports.iter().any(|port| port.accepting.is_none()) {
                     tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
                     self.open_again().await?;

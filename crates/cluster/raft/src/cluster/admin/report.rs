@@ -176,6 +176,8 @@ impl Cluster {
         match self.lease.state() {
             _ if is_disk_stuck => PHASE_STUCK,
             LeaseState::Expired if self.replica.is_open() || is_old => PHASE_NO_MAJORITY,
+            // Scripts and probes connect as soon as they read `serving`.
+            _ if self.host.turns_away() => PHASE_REPLAYING,
             _ if self.replica.is_open() && self.level() >= Level::FLOOR => PHASE_SERVING,
             _ => PHASE_REPLAYING,
         }
