@@ -21,6 +21,7 @@ async function expectNoKeyAfterRefusal (members) {
   for (const options of [{ priority: Symbol('high') }, { delay: 'x' }, { ttr: -1 }, { ttr: 1.5 }, { priority: 2 ** 32 }]) {
     await assert.rejects(members.put('c', key, options), /whole number/)
   }
+  await assert.rejects(members.put('c', `${key}\r\nx`), /line break/)
   const ids = [await members.run(queue => queue.put('a', later)), await members.put('b', key, later)]
   for (const id of ids) assert(await isDeleted(members, id))
 }

@@ -52,6 +52,7 @@ class Members {
       const number = String(options?.[name] || 0)
       if (!/^\d+$/.test(number) || number >= 2 ** 32) throw new Error(`${name} must be a whole number below 2^32`)
     }
+    if (/[\r\n]/.test(key)) throw new Error('the key contains a line break')
     return this.run(async queue => {
       await queue.createCommandHandler(() => Buffer.from(`key ${key}\r\n`), [expectKeyed])()
       return queue.put(text, { ...options })
