@@ -1,8 +1,13 @@
 //! `/livez` and `/readyz`, and `beanpole health`.
 
+use std::net::TcpListener;
+
+use rustix::process::Signal;
+
 use super::{get, get_until, member_port, port};
 use crate::support::{
-    Cluster, ClusterOptions, Ended, Machine, Server, Target, cluster_options, free_port, run_to_end,
+    Client, Cluster, ClusterOptions, Ended, MEMBER, Machine, PATIENCE, Server, Target, cluster_of,
+    cluster_options, free_port, run_to_end, wait_for_log,
 };
 
 fn health(arguments: &[&str]) -> Ended {
@@ -58,4 +63,31 @@ fn a_process_that_waits_and_a_member_without_a_majority_are_alive_but_not_ready(
     let ended = health(&["-b", &data]);
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), "no-majority\n"));
     assert_eq!(health(&["--metrics", &port.to_string()]).code, Some(0), "a restart would not help");
+}
+
+#[test]
+fn a_member_is_not_serving_while_another_process_has_its_port() {
+    let mut cluster = cluster_of(2);
+    cluster.kill(1);
+    cluster.wait_for("its port to refuse", PATIENCE, |it| it.refuses(0));
+    let rival = TcpListener::bind(cluster.address(0)).unwrap();
+    cluster.spawn(1);
+    wait_for_log(|| cluster.log(0), "cannot bind the client address");
+    let phase = cluster.status(0).unwrap().phase;
+    drop(rival);
+    assert_ne!(phase, "serving");
+    cluster.wait_serving(0);
+}
+
+#[test]
+fn a_server_that_waits_for_a_client_to_read_its_last_replies_is_ending() {
+    let (member, server) = Machine::created("");
+    let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
+    assert_eq!(client.put("0 0 60", &[b'x'; 60_000]).unwrap(), "INSERTED 1");
+    client.send(&b"peek 1\r\n".repeat(200)).unwrap();
+    assert!(client.reply_line().unwrap().starts_with("FOUND 1"));
+    server.signal(Signal::TERM).unwrap();
+    wait_for_log(|| member.log(), "shutting down");
+    let ended = member.run(&format!("health --ready {MEMBER}"));
+    assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), "ending\n"), "{ended:?}");
 }

@@ -90,7 +90,7 @@ pub const PHASE_SERVING: &str = "serving";
 pub const PHASE_NO_MAJORITY: &str = "no-majority";
 /// The phase of a member whose disk has synced nothing for seconds.
 pub const PHASE_STUCK: &str = "stuck";
-/// The phase that the health check of a stopping process reports.
+/// The phase of a process that is shutting down.
 pub const PHASE_ENDING: &str = "ending";
 
 /// What one member has in memory.

@@ -34,7 +34,8 @@ const CONSOLE_PORT_OFFSET: u16 = 80;
 
 const CONFIG_NAME: &str = "config.toml";
 
-/// The directory and the ports of a demo. No other demo takes them until this is dropped.
+/// The directory and the ports of a demo. Until this is dropped, the directory is locked, and no other demo chooses one of
+/// the ports at random.
 pub(super) struct Layout {
     pub(super) dir: PathBuf,
     pub(super) places: Vec<Place>,

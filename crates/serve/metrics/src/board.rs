@@ -202,6 +202,11 @@ impl Board {
         self.now().saturating_sub(figures.at)
     }
 
+    /// Whether the process has begun to shut down.
+    pub fn is_ending(&self) -> bool {
+        self.posted.lock().phase == PHASE_ENDING
+    }
+
     /// Whether clients are served at this moment.
     pub fn health(&self) -> Health {
         let posted = Arc::clone(&self.posted.lock());

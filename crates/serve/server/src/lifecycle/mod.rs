@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 pub(super) use self::control::{Control, Stage};
@@ -206,10 +206,13 @@ impl Lifecycle {
         operator: Arc<Operator>,
     ) -> Result<(), ServerError> {
         listeners.open()?;
-        let mut posting = JoinSet::new();
+        let (mut posting, phase_changed) = (JoinSet::new(), Arc::new(Notify::new()));
         if self.settings.posts_metrics {
             task::spawn_in(&mut posting, keep_copied(Arc::clone(&operator)));
-            task::spawn_in(&mut posting, keep_posted(Arc::clone(&operator)));
+            task::spawn_in(
+                &mut posting,
+                keep_posted(Arc::clone(&operator), Arc::clone(&phase_changed)),
+            );
             task::spawn_in(&mut posting, keep_sampled(operator));
         }
         tracing::info!(target: "beanpole", "ready, listening on {}", listeners.names());
@@ -227,6 +230,7 @@ impl Lifecycle {
                     changed.expect("the lease exists as long as the node");
                     let now = *lease_state.borrow_and_update();
                     listeners.lease_changed(now).await?;
+                    phase_changed.notify_one();
                 }
             }
         };

@@ -92,8 +92,9 @@ impl Drop for Listeners {
 impl Listeners {
     /// Starts accepting clients.
     pub(crate) fn open(&mut self) -> Result<(), BindError> {
+        self.ports.iter_mut().try_for_each(|port| port.open(&self.server))?;
         self.server.turn_away(false);
-        self.ports.iter_mut().try_for_each(|port| port.open(&self.server))
+        Ok(())
     }
 
     /// Stops accepting clients. Established connections stay open, and so does an inherited socket.
@@ -133,11 +134,10 @@ impl Listeners {
                 }
             }
             LeaseState::Valid => {
-                self.server.turn_away(false);
                 if self.ports.iter().any(|port| port.accepting.is_none()) {
                     tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
-                    self.open_again().await?;
                 }
+                self.open_again().await?;
                 self.server.lease_changed();
             }
             LeaseState::Suspect => {}
@@ -145,7 +145,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Reopens the ports. Retries for a while, because another process may be listening there.
+    /// Reopens the ports that are closed. Retries for a while, because another process may be listening there.
     async fn open_again(&mut self) -> Result<(), BindError> {
         for _ in 0..RETRIES_MAX {
             match self.open() {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use super::rate_limited;
 use crate::context::{COUNTED, ServerContext};
 use crate::operator::Operator;
@@ -19,10 +21,9 @@ use beanpole_system::memory::Memory;
 /// The time between two snapshots.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Posts the phase and the metrics of this member every second, and whenever the lease changes.
-pub(crate) async fn keep_posted(operator: Arc<Operator>) {
+/// Posts the phase and the metrics of this member every second, and whenever `changed` is notified.
+pub(crate) async fn keep_posted(operator: Arc<Operator>, changed: Arc<Notify>) {
     let Operator { server, member, board, .. } = &*operator;
-    let mut lease_state = server.lease.watch();
     let is_rate_limited = AtomicBool::new(false);
     let posting = async {
         loop {
@@ -45,8 +46,7 @@ pub(crate) async fn keep_posted(operator: Arc<Operator>) {
             operator.add_problems_and_advice(&mut figures.status);
             families.extend(attention_families(&figures.status));
             board.post(figures.status.phase, families);
-            // `changed` cannot fail, because this function keeps the lease alive.
-            drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
+            drop(tokio::time::timeout(COPY_INTERVAL, changed.notified()).await);
         }
     };
     tokio::join!(posting, rate_limited::keep_checked(&operator, &is_rate_limited));

@@ -21,8 +21,8 @@ use crate::operator::notes::{BACKED_UP, BACKUPS_BEGAN, ROTATED};
 use crate::operator::state::Operator;
 use crate::operator::visible::Visible;
 use beanpole_protocol::admin::{
-    AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_SERVING,
-    ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
+    AdviceKind, ClusterStatus, Contact, Findings, LimitStatus, LimitsStatus, PHASE_ENDING,
+    PHASE_SERVING, ProblemKind, Reply, Request, Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
@@ -51,6 +51,9 @@ impl Operator {
         let mut reply = self.member.administer(Request::Status).await;
         if let Reply::Status(status) = &mut reply {
             status.setup = Some(self.setup);
+            if self.board.is_ending() {
+                PHASE_ENDING.clone_into(&mut status.phase);
+            }
             self.add_problems_and_advice(status);
             self.name_largest_tube(status.problems.get_or_insert_default(), visible).await;
         }
