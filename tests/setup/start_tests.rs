@@ -1,4 +1,4 @@
-//! A slow first start, accidental second starts, and commands that are repeated with another port.
+//! Starts on a slow disk, accidental second starts, and commands that are repeated with another port.
 
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -21,11 +21,28 @@ fn a_second_start_leaves_the_unix_socket_of_a_member_alone() {
     assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
 }
 
+/// Makes each fsync of the machine's later processes take 200 ms.
+fn slow_down(machine: &mut Machine) {
+    let library = slow_fsync(&machine.path(""), Duration::from_millis(200)).unwrap();
+    machine.variables.push(("LD_PRELOAD".to_owned(), library.display().to_string()));
+}
+
+#[test]
+fn a_single_server_restarts_on_a_slow_disk() {
+    let (mut machine, line) = (Machine::new(), "-b data -l unix:socket");
+    let connect = |machine: &Machine| Client::unix(&machine.path("socket")).unwrap();
+    let mut server = machine.serve(line, "ready, listening");
+    assert_eq!(connect(&machine).put("0 0 60", b"x").unwrap(), "INSERTED 1");
+    server.kill();
+    slow_down(&mut machine);
+    let _server = machine.serve(line, "ready, listening");
+    connect(&machine).expect("reserve", "RESERVED 1 1\r\nx");
+}
+
 #[test]
 fn clients_can_connect_as_soon_as_a_cluster_on_a_slow_disk_is_created() {
     let mut member = Machine::new();
-    let library = slow_fsync(&member.path(""), Duration::from_millis(200)).unwrap();
-    member.variables.push(("LD_PRELOAD".to_owned(), library.display().to_string()));
+    slow_down(&mut member);
     let _server = member.create("");
     let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
     assert_eq!(client.put("0 0 60", b"x").unwrap(), "INSERTED 1");

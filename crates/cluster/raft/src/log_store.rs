@@ -81,6 +81,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     vote: Option<Vote>,
+    is_saving_vote: bool,
     purged: Option<LogId>,
     last: Option<LogId>,
     recent: VecDeque<Recent>,
@@ -126,6 +127,11 @@ impl LogStore {
                 credentials: LoggedCredentials::default(),
             }),
         }
+    }
+
+    /// Whether a vote is waiting for the disk. openraft handles no request meanwhile.
+    pub(super) fn is_saving_vote(&self) -> bool {
+        self.shared.state.lock().is_saving_vote
     }
 
     /// The memory of all entries appended since the process started, bytes.
@@ -407,11 +413,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(wal) = &self.shared.wal {
             let (done, synced) = oneshot::channel();
             let bytes = Bytes::from(codec::bytes(&encoding::plain_vote(vote)));
+            self.shared.state.lock().is_saving_vote = true;
             wal.save_vote(bytes, Box::new(move || _ = done.send(())));
             synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))?;
         }
         observe(|| Event::Voted(vote.leader_id.term, vote.leader_id.node_id));
-        self.shared.state.lock().vote = Some(*vote);
+        let mut state = self.shared.state.lock();
+        (state.vote, state.is_saving_vote) = (Some(*vote), false);
         Ok(())
     }
 

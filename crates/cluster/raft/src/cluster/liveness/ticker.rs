@@ -210,8 +210,9 @@ impl Ticker {
             (metrics.current_term, metrics.current_leader, votes)
         });
         // Campaigning while a vote is being persisted would disrupt the election that the vote is
-        // for.
-        let may_ask = votes && cluster.voting.try_write().is_ok() && !planted::is(Bug::NoElections);
+        // for. That includes this member's vote for itself, which a slow disk would otherwise never let win.
+        let is_voting = cluster.voting.try_write().is_err() || cluster.log.is_saving_vote();
+        let may_ask = votes && !is_voting && !planted::is(Bug::NoElections);
         if may_ask && cluster.elections.is_due(tick, term, leader) {
             // openraft delays the campaign until the others may vote. Use that time to connect to
             // them.
