@@ -1,7 +1,7 @@
 //! Changes of membership that are interrupted.
 
 use anyhow::{Result, ensure};
-use beanpole_protocol::admin::Request;
+use beanpole_protocol::admin::{Reply, Request};
 
 use super::clients::{lead, put};
 use crate::cluster::{Cluster, Setup};
@@ -54,6 +54,37 @@ pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() ->
     let voters = cluster.status(survivor).await.unwrap_or_default().voters;
     ensure!(matches!(&voters[..], [set] if set.len() == 3), "the voters are {voters:?}");
     Ok(())
+}
+
+/// The first leader is cut off while it proposes an id, and its successor commits that id for another newcomer.
+pub(super) async fn two_leaders_do_not_give_one_id_to_two_newcomers() -> Result<()> {
+    let cluster = Cluster::start(Setup::of(5), 3).await?;
+    let (deposed, others, first, second) = (0, [1, 2], 3, 4);
+    lead(&cluster, deposed).await?;
+    for newcomer in [first, second] {
+        cluster.spawn(newcomer);
+        cluster.until_waiting(newcomer).await?;
+    }
+    let add = |newcomer| Request::Add { address: cluster.member_address(newcomer) };
+    let is_outward = |from, to| from == deposed && others.contains(&to);
+    // Late replies still confirm its leadership after the cut, so that it proposes an id which nobody receives.
+    network::change(|from, to| is_outward(to, from), |way| way.millis = (100, 100));
+    let successor = async {
+        sleep(within(40..80)).await;
+        network::change(is_outward, |way| way.is_cut = true);
+        sleep(200).await;
+        network::change(|from, to| is_outward(to, from), |way| way.is_cut = true);
+        sleep(1_000).await;
+        let added = cluster.order_at(&others, add(second)).await;
+        network::heal();
+        added
+    };
+    let (reply, added) = tokio::join!(biased; cluster.ask(deposed, add(first)), successor);
+    added?;
+    ensure!(matches!(reply, Some(Reply::Done { .. })), "the first newcomer got {reply:?}");
+    let ids = (cluster.id(first).await?, cluster.id(second).await?);
+    ensure!(ids.0 != ids.1, "the newcomers are members {ids:?}");
+    cluster.until_all_serve().await
 }
 
 /// Nobody repeats the command.

@@ -20,7 +20,6 @@ use crate::tube_times::TubeTimes;
 use crate::types::leading;
 use beanpole_coordination::early::Scope;
 use beanpole_coordination::roster::Roster;
-use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{ClusterStatus, Findings, LimitsStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
@@ -236,11 +235,7 @@ impl Administration {
     /// On the leader, commits a member id for a process that is going to start with it, and is then added.
     pub async fn enrol(&self) -> Result<u64, Refusal> {
         let _no_other_change = self.cluster.lock_changes().await?;
-        self.require_applied().await?;
-        let term = self.leading_term().ok_or(Refusal::Moved)?;
-        let member = self.cluster.enrol().await?;
-        // Another leader may have committed the same id for another process.
-        (self.leading_term() == Some(term)).then_some(member.0).ok_or(Refusal::Moved)
+        Ok(self.cluster.enrol().await?.0)
     }
 
     /// This member's own view of the cluster.
@@ -303,14 +298,7 @@ impl Administration {
     /// change that finds nothing to do writes no entry, so without this check a deposed leader
     /// would report success from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
-        let cluster = &self.cluster;
-        if !until(LEADER_TIMEOUT, || cluster.inbox.is_open()).await {
-            return Err(Refusal::Moved);
-        }
-        if !planted::is(Bug::DeposedSelects) {
-            timeout(LEADER_TIMEOUT, cluster.apply_committed()).await.map_err(|_| Refusal::Moved)?;
-        }
-        Ok(())
+        self.cluster.require_applied().await
     }
 
     /// Replicates a change, and returns its outcome once it is applied here. If there is a precondition, the log

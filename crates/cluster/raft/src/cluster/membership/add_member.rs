@@ -9,6 +9,7 @@ use super::catch_up::becomes;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
 use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
+use crate::types::leading;
 use beanpole_coordination::failure_detector::Liveness;
 use beanpole_coordination::roster::Members;
 use beanpole_link::{self as link, Caller, DialError, Link, Purpose};
@@ -69,10 +70,16 @@ impl Cluster {
 
     /// Commits a new member id. The caller holds the lock for membership changes.
     pub(in crate::cluster) async fn enrol(&self) -> Result<MemberId, Refusal> {
+        let leader = leading(&self.raft).ok_or(Refusal::Moved)?;
+        // The last leader may have given out an id that is not applied here yet.
+        self.require_applied().await?;
         let member = self.next_member();
-        let is_known = || self.is_known(member.0);
-        self.propose_until(Part::Enrol { member }, "assigning the member id", is_known).await?;
-        Ok(member)
+        let has_moved = || leading(&self.raft) != Some(leader);
+        let is_over = || self.is_known(member.0) || has_moved();
+        let proposed =
+            self.propose_until(Part::Enrol { member }, "assigning the member id", is_over).await;
+        // Another leader may have committed the same id for another process.
+        if has_moved() { Err(Refusal::Moved) } else { proposed.map(|()| member) }
     }
 
     /// Waits until `member` is fit to vote. Gives up early if it dies or is removed, or if this

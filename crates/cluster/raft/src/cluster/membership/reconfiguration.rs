@@ -17,6 +17,7 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::types::{Payload, TypeConfig, leading};
 use beanpole_coordination::lease::ticks;
 use beanpole_coordination::roster::{Change, Members, Roster, Step};
+use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::Part;
 use beanpole_system::simulated::reached;
 
@@ -177,7 +178,10 @@ impl Cluster {
                 match self.try_write(&change).await {
                     Ok(()) => return Ok(()),
                     Err(error) if is_too_early(&error) => tokio::time::sleep(POLL).await,
-                    Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+                    Err(RaftError::APIError(
+                        ClientWriteError::ForwardToLeader(_)
+                        | ClientWriteError::LogEntryDiscarded(_),
+                    )) => {
                         return Err(Refusal::Moved);
                     }
                     Err(error) => return Err(Refusal::of_log(error)),
@@ -288,6 +292,18 @@ impl Cluster {
         }
         let leader = self.other_leader().map_or(to, |(leader, _)| leader);
         Ok(format!("member {leader} is the leader"))
+    }
+
+    /// Confirms leadership with a quorum, and waits until every acknowledged change is applied.
+    pub(in crate::cluster) async fn require_applied(&self) -> Result<(), Refusal> {
+        if !until(LEADER_TIMEOUT, || self.inbox.is_open()).await {
+            return Err(Refusal::Moved);
+        }
+        if !planted::is(Bug::DeposedSelects) {
+            let applied = tokio::time::timeout(LEADER_TIMEOUT, self.apply_committed()).await;
+            applied.map_err(|_| Refusal::Moved)?;
+        }
+        Ok(())
     }
 
     /// Proposes `part` repeatedly until `is_done` returns true. `what` names the operation in the
