@@ -57,8 +57,11 @@ fn a_backlog_may_be_larger_than_the_limit_of_the_address_space_or_the_data() {
 fn a_limit_of_the_file_size_is_reported() {
     let program = Target::Beanpole.program().expect("it was built");
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut prlimit = Command::new("prlimit");
+    // A log segment that exceeds the limit aborts the server. On a slow disk, one may do so before puts are refused.
+    prlimit.env("BEANPOLE_SEGMENT_SIZE_MAX", "8M");
     let (mut server, mut client) =
-        start(&mut Command::new("prlimit"), "--fsize=10000000", program.as_ref(), dir.path());
+        start(&mut prlimit, "--fsize=10000000", program.as_ref(), dir.path());
     let is_refused = |_| client.put("0 0 60", &BODY).unwrap() == "OUT_OF_MEMORY";
     assert!((0..1000).any(is_refused), "no file grew that large");
     let log = fs::read_to_string(dir.path().join("log")).expect("it is text");
