@@ -238,8 +238,8 @@ async fn flip(cluster: &Cluster, member: usize, dir: &str, lasts: u64) -> Result
     // After a crash, damage in the last write cannot be told from a torn write.
     cluster.terminate(member).await?;
     let host = &cluster.hosts[member];
-    let dir_path = Path::new(DATA_DIR).join(dir);
-    let Some((path, offset)) = any_byte(&host.machine.disk(), &dir_path) else {
+    let Some((path, offset)) = any_byte(&host.machine.disk(), &Path::new(DATA_DIR).join(dir))
+    else {
         return Ok(());
     };
     // Mostly two bits, because one is usually corrected.
@@ -262,15 +262,6 @@ async fn flip(cluster: &Cluster, member: usize, dir: &str, lasts: u64) -> Result
     let disk = host.machine.disk();
     if disk.bytes(&path).is_some_and(|bytes| bytes.get(around) == Some(&damaged)) {
         disk.edit(&path, |bytes| bytes[offset] ^= bit);
-    }
-    // A member without another copy moves an unreadable body to a new run file, with the flipped bits.
-    if dir == "runs" && disk.bytes(&path).is_none() {
-        for path in disk.list(&dir_path)?.into_iter().map(|name| dir_path.join(name)) {
-            let bytes = disk.bytes(&path).unwrap_or_default();
-            if let Some(start) = bytes.windows(damaged.len()).position(|it| it == damaged) {
-                disk.edit(&path, |bytes| bytes[start + CONTEXT_BYTES] ^= bit);
-            }
-        }
     }
     Ok(())
 }
