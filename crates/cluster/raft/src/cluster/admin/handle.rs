@@ -298,7 +298,7 @@ impl Administration {
     /// change that finds nothing to do writes no entry, so without this check a deposed leader
     /// would report success from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
-        self.cluster.require_applied().await
+        self.cluster.require_applied(LEADER_TIMEOUT).await
     }
 
     /// Replicates a change, and returns its outcome once it is applied here. If there is a precondition, the log

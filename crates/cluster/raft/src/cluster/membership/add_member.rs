@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::{BasicNode, ChangeMembers};
 
 use super::catch_up::becomes;
+use super::reconfiguration::CHANGE_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
 use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
@@ -71,15 +72,18 @@ impl Cluster {
     /// Commits a new member id. The caller holds the lock for membership changes.
     pub(in crate::cluster) async fn enrol(&self) -> Result<MemberId, Refusal> {
         let leader = leading(&self.raft).ok_or(Refusal::Moved)?;
-        // The last leader may have given out an id that is not applied here yet.
-        self.require_applied().await?;
-        let member = self.next_member();
         let has_moved = || leading(&self.raft) != Some(leader);
-        let is_over = || self.is_known(member.0) || has_moved();
-        let proposed =
-            self.propose_until(Part::Enrol { member }, "assigning the member id", is_over).await;
+        let what = "assigning the member id";
+        let enrolled = async {
+            // The last leader may have given out an id that is not applied here yet.
+            self.require_applied(CHANGE_TIMEOUT).await.map_err(|_| Refusal::TimedOut(what))?;
+            let member = self.next_member();
+            let is_over = || self.is_known(member.0) || has_moved();
+            self.propose_until(Part::Enrol { member }, what, is_over).await.map(|()| member)
+        }
+        .await;
         // Another leader may have committed the same id for another process.
-        if has_moved() { Err(Refusal::Moved) } else { proposed.map(|()| member) }
+        if has_moved() { Err(Refusal::Moved) } else { enrolled }
     }
 
     /// Waits until `member` is fit to vote. Gives up early if it dies or is removed, or if this

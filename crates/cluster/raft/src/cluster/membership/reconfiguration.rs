@@ -294,13 +294,13 @@ impl Cluster {
         Ok(format!("member {leader} is the leader"))
     }
 
-    /// Confirms leadership with a quorum, and waits until every acknowledged change is applied.
-    pub(in crate::cluster) async fn require_applied(&self) -> Result<(), Refusal> {
+    /// Confirms leadership with a quorum, and waits up to `limit` until every acknowledged change is applied.
+    pub(in crate::cluster) async fn require_applied(&self, limit: Duration) -> Result<(), Refusal> {
         if !until(LEADER_TIMEOUT, || self.inbox.is_open()).await {
             return Err(Refusal::Moved);
         }
         if !planted::is(Bug::DeposedSelects) {
-            let applied = tokio::time::timeout(LEADER_TIMEOUT, self.apply_committed()).await;
+            let applied = tokio::time::timeout(limit, self.apply_committed()).await;
             applied.map_err(|_| Refusal::Moved)?;
         }
         Ok(())
