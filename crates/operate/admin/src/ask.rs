@@ -31,9 +31,12 @@ const TOO_OLD: &str = concat!(
 pub enum AskError {
     /// Nobody listens at the socket.
     #[error(
-        "cannot connect to {}: {source}{}",
+        "cannot connect to {}: {source}; {}",
         path.display(),
-        if path.ends_with(SOCKET_NAME) { "; is the member running, and are you its user or root?" } else { "" }
+        match path.ends_with(SOCKET_NAME) {
+            true => "is the member running, and are you its user or root?",
+            false => "is a member running there, and is its port open to this host?",
+        }
     )]
     Nobody {
         /// The socket.
