@@ -31,12 +31,9 @@ const TOO_OLD: &str = concat!(
 pub enum AskError {
     /// Nobody listens at the socket.
     #[error(
-        "cannot connect to {}: {source}; {}",
+        "cannot connect to {}: {source}{}",
         path.display(),
-        match path.ends_with(SOCKET_NAME) {
-            true => "is the member running, and are you its user or root?",
-            false => "is a member running there, and is its port open to this host?",
-        }
+        if path.ends_with(SOCKET_NAME) { "; is the member running, and are you its user or root?" } else { "" }
     )]
     Nobody {
         /// The socket.
