@@ -237,9 +237,28 @@ impl Run {
             .await
             .and(suffered.map(drop))
             .with_context(|| format!("after {faults:?}"))?;
+        if observer::counts().contains_key("job set aside") {
+            self.delete_jobs_set_aside().await?;
+        }
         faults
             .iter()
             .try_for_each(|(kind, targets, _)| self.record(&format!("{kind:?}"), targets, began))
+    }
+
+    /// A single server buries a job whose body is damaged. Its operator deletes that job, as the manual says.
+    async fn delete_jobs_set_aside(&self) -> Result<()> {
+        let Some(Reply::Problems { problems }) = self.cluster.ask(0, Request::Problems).await
+        else {
+            bail!("the server does not list its problems");
+        };
+        for text in problems.iter().map(|it| &it.text).filter(|it| it.contains("set aside")) {
+            let id = text.split(" job ").nth(1).and_then(|it| it.split(' ').next()?.parse().ok());
+            let id = id.with_context(|| format!("no job id in {text:?}"))?;
+            let is_answered =
+                workload::delete_on(Arc::new(Outside), address(0), id, &self.lines).await;
+            ensure!(is_answered, "the delete of job {id} got no reply");
+        }
+        Ok(())
     }
 
     /// Puts more than the log has room for. Jobs that another member has accepted reach a full disk all the same.

@@ -194,6 +194,20 @@ pub async fn drain_on(
     Err(DrainError::NotEmpty { limit, figures })
 }
 
+/// Deletes a job at the first member, and records that. Returns whether it has got a reply.
+pub async fn delete_on(
+    host: Arc<dyn Host>,
+    address: SocketAddr,
+    id: u64,
+    lines: &SyncSender<Line>,
+) -> bool {
+    let delete = async |connection: &mut Connection| {
+        connection.ask(Command::Delete { id }).await?;
+        Ok(())
+    };
+    Visitor::new(&host, lines).visit(0, address, delete).await.is_ok()
+}
+
 /// Why a visit ended too early.
 enum Stopped {
     /// The connection has ended.

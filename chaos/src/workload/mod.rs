@@ -45,7 +45,9 @@ use self::tally::Recorder;
 use beanpole_testbed::Random;
 
 pub use self::body::{BODY_BYTES_MIN, body_bytes, read_body};
-pub use self::drain::{DrainError, DrainFigures, JobCounts, drain, drain_on, look, look_on};
+pub use self::drain::{
+    DrainError, DrainFigures, JobCounts, delete_on, drain, drain_on, look, look_on,
+};
 pub use self::fill::{Backlog, FILL_PARTS, fill, fill_part};
 pub use self::host::{Host, Wait, Wire};
 pub use self::options::{BACKLOG_MAX, REPLY_LIMIT, TUBES_MAX, WorkloadOptions, tube_names};

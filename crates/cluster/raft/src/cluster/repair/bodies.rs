@@ -87,6 +87,7 @@ impl Round<'_> {
             let after = self.settle(*job, *before).await;
             self.damage.unreadable.set(*job, after);
             if after == Some(Standing::Lost) && *before != Standing::Lost {
+                reached("job set aside");
                 tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/operate/damage.md", job.0);
             }
         }
