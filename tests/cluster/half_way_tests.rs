@@ -154,6 +154,19 @@ fn the_second_of_two_goes_on_alone_when_the_first_has_lost_its_disk() {
 }
 
 #[test]
+fn a_replacement_that_fails_after_a_forced_removal_reports_the_removal() {
+    let mut cluster = cluster_of(2);
+    let newcomer = cluster.newcomer();
+    let address = member_address(&cluster, newcomer).to_string();
+    cluster.kill(1);
+    cluster.kill(newcomer);
+    cluster.wait_for("the loss to be noticed", PATIENCE, |it| it.refuses(0));
+    let (is_done, said) = command(&cluster, 0, &["replace", "2", &address]).join().unwrap();
+    assert!(!is_done && said.contains("member 2 was permanently removed, but"), "{said}");
+    assert_eq!(voters(&cluster, 0), json!([[1]]));
+}
+
+#[test]
 fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();

@@ -86,7 +86,12 @@ impl Cluster {
             Request::Replace { address, .. } => Request::Add { address: address.clone() },
             other => other.clone(),
         };
-        self.ask_leader_patiently(&rest, true).await
+        self.ask_leader_patiently(&rest, true).await.map_err(|refusal| match refusal {
+            Refusal::CatchingUp { .. } => refusal,
+            _ => Refusal::Request(format!(
+                "member {lost} was permanently removed, but the rest of the change failed: {refusal}"
+            )),
+        })
     }
 
     fn other_missing(&self, (other, address): &(u64, String)) -> Refusal {
