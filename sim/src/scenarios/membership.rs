@@ -56,6 +56,35 @@ pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() ->
     Ok(())
 }
 
+/// The command is given once, at a follower.
+pub(super) async fn a_replacement_is_completed_after_a_change_of_leader() -> Result<()> {
+    let cluster = Cluster::start(Setup { latency_millis: (2, 5), ..Setup::of(4) }, 3).await?;
+    let (leader, asked, gone, newcomer) = (0, 1, 2, 3);
+    lead(&cluster, leader).await?;
+    cluster.spawn(newcomer);
+    cluster.until_waiting(newcomer).await?;
+    let (member, address) = (cluster.id(gone).await?, cluster.member_address(newcomer));
+    // The replaced member exits.
+    cluster.hosts[gone].may_exit.set(true);
+    let cut = async {
+        while cluster.status(asked).await.is_none_or(|status| status.members.len() < 4) {
+            sleep(1).await;
+        }
+        sleep(within(20..150)).await;
+        network::change(|from, to| (from == leader) != (to == leader), |way| way.is_cut = true);
+        sleep(3_000).await;
+        network::heal();
+    };
+    let (reply, ()) =
+        tokio::join!(biased; cluster.ask(asked, Request::Replace { member, address }), cut);
+    ensure!(matches!(reply, Some(Reply::Done { .. })), "the replacement got {reply:?}");
+    sleep(1_000).await;
+    let voters = cluster.status(asked).await.unwrap_or_default().voters;
+    let is_replaced = matches!(&voters[..], [set] if set.len() == 3 && !set.contains(&member));
+    ensure!(is_replaced, "the voters are {voters:?}");
+    Ok(())
+}
+
 /// The first leader is cut off while it proposes an id, and its successor commits that id for another newcomer.
 pub(super) async fn two_leaders_do_not_give_one_id_to_two_newcomers() -> Result<()> {
     let cluster = Cluster::start(Setup::of(5), 3).await?;

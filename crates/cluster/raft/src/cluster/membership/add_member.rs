@@ -75,6 +75,8 @@ impl Cluster {
         let has_moved = || leading(&self.raft) != Some(leader);
         let what = "assigning the member id";
         let enrolled = async {
+            // A single server may defer fsyncs, and must not forget an id that it has given out.
+            self.log.sync_all().await.map_err(Refusal::of_log)?;
             // The last leader may have given out an id that is not applied here yet.
             self.require_applied(CHANGE_TIMEOUT).await.map_err(|_| Refusal::TimedOut(what))?;
             let member = self.next_member();
@@ -122,7 +124,7 @@ impl Cluster {
 
     /// The members registered at `address`. There are several if a node there lost its data
     /// directory and joined again; the highest id is the newest.
-    pub(super) fn members_at(&self, address: &str) -> Members {
+    pub(in crate::cluster) fn members_at(&self, address: &str) -> Members {
         self.with_metrics(|metrics| {
             let nodes = metrics.membership_config.nodes();
             nodes.filter(|(_, node)| node.addr == address).map(|(member, _)| *member).collect()
