@@ -56,7 +56,7 @@ pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() ->
     Ok(())
 }
 
-/// The command is given once, at a follower.
+/// The follower at which the command is given learns of the change only after the next leader has promoted the newcomer.
 pub(super) async fn a_replacement_is_completed_after_a_change_of_leader() -> Result<()> {
     let cluster = Cluster::start(Setup { latency_millis: (2, 5), ..Setup::of(4) }, 3).await?;
     let (leader, asked, gone, newcomer) = (0, 1, 2, 3);
@@ -70,13 +70,18 @@ pub(super) async fn a_replacement_is_completed_after_a_change_of_leader() -> Res
         while cluster.status(asked).await.is_none_or(|status| status.members.len() < 4) {
             sleep(1).await;
         }
-        sleep(within(20..150)).await;
-        network::change(|from, to| (from == leader) != (to == leader), |way| way.is_cut = true);
+        let is_between = |from, to| [from, to] == [leader, asked] || [from, to] == [asked, leader];
+        network::change(is_between, |way| way.is_cut = true);
+        cluster.order(leader, Request::Transfer { to: Some(member) }).await?;
         sleep(3_000).await;
+        let voters = cluster.status(gone).await.unwrap_or_default().voters;
         network::heal();
+        ensure!(matches!(&voters[..], [set] if set.len() == 4), "before the reply: {voters:?}");
+        Ok(())
     };
-    let (reply, ()) =
+    let (reply, was_promoted) =
         tokio::join!(biased; cluster.ask(asked, Request::Replace { member, address }), cut);
+    was_promoted?;
     ensure!(matches!(reply, Some(Reply::Done { .. })), "the replacement got {reply:?}");
     sleep(1_000).await;
     let voters = cluster.status(asked).await.unwrap_or_default().voters;
