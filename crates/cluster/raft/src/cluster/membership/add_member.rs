@@ -76,7 +76,8 @@ impl Cluster {
         let what = "assigning the member id";
         let enrolled = async {
             // A single server may defer fsyncs, and must not forget an id that it has given out.
-            self.log.sync_all().await.map_err(Refusal::of_log)?;
+            let synced = tokio::time::timeout(CHANGE_TIMEOUT, self.log.sync_all()).await;
+            synced.map_err(|_| Refusal::TimedOut(what))?.map_err(Refusal::of_log)?;
             // The last leader may have given out an id that is not applied here yet.
             self.require_applied(CHANGE_TIMEOUT).await.map_err(|_| Refusal::TimedOut(what))?;
             let member = self.next_member();
