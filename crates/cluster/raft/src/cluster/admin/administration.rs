@@ -72,10 +72,12 @@ impl Cluster {
             let newest = self.members_at(address).last().copied();
             newest.filter(|it| *it != member && self.votes(*it))
         };
-        let was_voter = other_voter().is_some();
+        // A member that lags may not know an old voter yet.
+        let is_current = timeout(self.timing.answer_limit(), self.apply_committed()).await.is_ok();
+        let is_newcomer = is_current && other_voter().is_none();
         let answer = self.ask_about_members(request).await;
         let is_done = matches!(answer, Ok(Reply::Done { .. }));
-        match !is_done && !was_voter && other_voter().is_some() {
+        match !is_done && is_newcomer && other_voter().is_some() {
             true => self.ask_about_members(&Request::Remove { member }).await,
             false => answer,
         }
