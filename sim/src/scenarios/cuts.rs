@@ -1,6 +1,7 @@
 //! Partitions, in both directions and in one.
 
 use anyhow::{Result, ensure};
+use futures_util::future::try_join_all;
 
 use super::clients::{Keeper, lead, put, roles, serve, term, three, work};
 use crate::cluster::{Cluster, Setup};
@@ -157,5 +158,38 @@ pub(super) async fn members_60_ms_apart_keep_their_leader() -> Result<()> {
     let before = term(&cluster, 0).await?;
     work(&cluster, &cluster.members(), 10_000).await?;
     ensure!(term(&cluster, 0).await? == before, "there was an election");
+    Ok(())
+}
+
+/// A follower's read takes two round trips, because the leader asks a quorum before it answers.
+pub(super) async fn followers_answer_reads_while_the_leader_is_far_away() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, follower, other] = roles(&cluster).await?;
+    let id = put(&cluster, leader, "far", "0 0 100").await?;
+    let before = term(&cluster, leader).await?;
+    let is_far = |from, to| between(leader, follower)(from, to) || between(leader, other)(from, to);
+    network::change(is_far, |way| way.millis = (151, 155));
+    let reader = async {
+        let mut client = cluster.client(follower).await?;
+        for _ in 0..5 {
+            let began = millis();
+            client.expect(&format!("peek {id}"), "FOUND").await?;
+            let waited = millis() - began;
+            ensure!(waited < 2_000, "a read waited {waited} ms");
+        }
+        Ok(())
+    };
+    // Heartbeats time out at this distance, so only the replies to writes confirm the leader.
+    let writers = (0..8).map(async |writer| {
+        sleep(writer * 40).await;
+        let mut client = cluster.client(leader).await?;
+        for _ in 0..20 {
+            client.put("0 0 100", "x").await?;
+        }
+        anyhow::Ok(())
+    });
+    tokio::try_join!(reader, try_join_all(writers))?;
+    network::change(is_far, |way| way.millis = (0, 2));
+    ensure!(term(&cluster, follower).await? == before, "a nearer leader has answered the reads");
     Ok(())
 }

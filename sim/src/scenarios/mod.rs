@@ -58,7 +58,8 @@ pub fn all() -> Vec<Scenario> {
             a_silent_member_that_becomes_leader_serves_its_waiting_clients,
             the_clock_of_a_deposed_leader_is_not_followed,
             a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one,
-            members_60_ms_apart_keep_their_leader;
+            members_60_ms_apart_keep_their_leader,
+            followers_answer_reads_while_the_leader_is_far_away;
         damage:
             damaged_members_repair_themselves_through_crashes,
             a_member_without_a_leader_lends_a_copy_after_a_power_failure,

@@ -23,11 +23,19 @@ async fn ask_read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     let Some((leader, address)) = cluster.other_leader() else {
         return cluster.own_read_index(scope).await.map(|answer| answer.index);
     };
+    // The leader first asks a quorum, so on a slow network each answer would exceed the limit of `ask`, however often it
+    // was repeated. The pool ends a link that stays silent.
+    let asked = cluster.links.ask(
+        (leader, &address),
+        Purpose::Control,
+        kind::READ_INDEX,
+        messages::bytes(&scope),
+    );
     let answer = tokio::select! {
-        answer = ask(cluster, (leader, &address), kind::READ_INDEX, messages::bytes(&scope)) => answer?,
+        answer = asked => answer.filter(|it| it.kind == kind::READ_INDEX)?,
         () = cluster.leader_changed(leader) => return None,
     };
-    let answer: ReadIndexMessage = messages::read(&answer).ok()?;
+    let answer: ReadIndexMessage = messages::read(&answer.body).ok()?;
     cluster.clock.follow_in(term, answer.now);
     Some(answer.index)
 }
