@@ -56,8 +56,9 @@ pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() ->
     Ok(())
 }
 
-/// The follower at which the command is given learns of the change only after the next leader has promoted the newcomer.
-pub(super) async fn a_replacement_is_completed_after_a_change_of_leader() -> Result<()> {
+/// The next leader promotes the newcomer before the request is repeated. That looks like the mistyped address of an old
+/// member, so only the operator may decide to remove one.
+pub(super) async fn an_interrupted_replacement_names_the_command_that_completes_it() -> Result<()> {
     let cluster = Cluster::start(Setup { latency_millis: (2, 5), ..Setup::of(4) }, 3).await?;
     let (leader, asked, gone, newcomer) = (0, 1, 2, 3);
     lead(&cluster, leader).await?;
@@ -82,7 +83,11 @@ pub(super) async fn a_replacement_is_completed_after_a_change_of_leader() -> Res
     let (reply, was_promoted) =
         tokio::join!(biased; cluster.ask(asked, Request::Replace { member, address }), cut);
     was_promoted?;
-    ensure!(matches!(reply, Some(Reply::Done { .. })), "the replacement got {reply:?}");
+    let advice = format!("`beanpole cluster remove {member}`");
+    let has_advice =
+        matches!(&reply, Some(Reply::Refused { reason, .. }) if reason.contains(&advice));
+    ensure!(has_advice, "the replacement got {reply:?}");
+    cluster.order(asked, Request::Remove { member }).await?;
     sleep(1_000).await;
     let voters = cluster.status(asked).await.unwrap_or_default().voters;
     let is_replaced = matches!(&voters[..], [set] if set.len() == 3 && !set.contains(&member));

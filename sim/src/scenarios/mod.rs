@@ -89,7 +89,7 @@ pub fn all() -> Vec<Scenario> {
             a_pause_of_all_members_keeps_connections_and_reservations;
         membership:
             the_leader_loses_its_disk_while_two_voters_become_three,
-            a_replacement_is_completed_after_a_change_of_leader,
+            an_interrupted_replacement_names_the_command_that_completes_it,
             two_leaders_do_not_give_one_id_to_two_newcomers,
             the_next_leader_completes_an_interrupted_change;
         operators:

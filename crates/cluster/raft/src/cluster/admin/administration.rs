@@ -49,38 +49,13 @@ impl Cluster {
                 return Reply::Limits(self.limits_status());
             }
             Request::Limits(_) => self.ask_leader_patiently(&request, true).await,
-            Request::Replace { member, ref address } => {
-                self.ask_to_replace(&request, member, address).await
-            }
-            Request::Add { .. } | Request::Remove { .. } | Request::Transfer { .. } => {
-                self.ask_about_members(&request).await
-            }
+            Request::Add { .. }
+            | Request::Remove { .. }
+            | Request::Replace { .. }
+            | Request::Transfer { .. } => self.ask_about_members(&request).await,
             _ => return Reply::refused("this request is not a cluster operation"),
         };
         reply.unwrap_or_else(Reply::from)
-    }
-
-    /// If the leader changes during a replacement, its successor makes the newcomer a voter. It then refuses the repeated
-    /// request, which looks like one with the mistyped address of an old member. Only this member can tell them apart.
-    async fn ask_to_replace(
-        self: &Arc<Self>,
-        request: &Request,
-        member: u64,
-        address: &str,
-    ) -> Result<Reply, Refusal> {
-        let other_voter = || {
-            let newest = self.members_at(address).last().copied();
-            newest.filter(|it| *it != member && self.votes(*it))
-        };
-        // A member that lags may not know an old voter yet.
-        let is_current = timeout(self.timing.answer_limit(), self.apply_committed()).await.is_ok();
-        let is_newcomer = is_current && other_voter().is_none();
-        let answer = self.ask_about_members(request).await;
-        let is_done = matches!(answer, Ok(Reply::Done { .. }));
-        match !is_done && is_newcomer && other_voter().is_some() {
-            true => self.ask_about_members(&Request::Remove { member }).await,
-            false => answer,
-        }
     }
 
     async fn ask_about_members(self: &Arc<Self>, request: &Request) -> Result<Reply, Refusal> {

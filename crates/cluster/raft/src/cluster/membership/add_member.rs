@@ -125,7 +125,7 @@ impl Cluster {
 
     /// The members registered at `address`. There are several if a node there lost its data
     /// directory and joined again; the highest id is the newest.
-    pub(in crate::cluster) fn members_at(&self, address: &str) -> Members {
+    pub(super) fn members_at(&self, address: &str) -> Members {
         self.with_metrics(|metrics| {
             let nodes = metrics.membership_config.nodes();
             nodes.filter(|(_, node)| node.addr == address).map(|(member, _)| *member).collect()

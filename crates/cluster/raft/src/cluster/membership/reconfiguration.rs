@@ -372,7 +372,7 @@ impl Cluster {
         Roster { voters, members }
     }
 
-    pub(in crate::cluster) fn votes(&self, member: u64) -> bool {
+    pub(super) fn votes(&self, member: u64) -> bool {
         self.roster().all_voters().contains(&member)
     }
 
