@@ -74,19 +74,23 @@ impl Cluster {
         let leader = leading(&self.raft).ok_or(Refusal::Moved)?;
         let has_moved = || leading(&self.raft) != Some(leader);
         let what = "assigning the member id";
-        let enrolled = async {
+        let enrolling = async {
             // A single server may defer fsyncs, and must not forget an id that it has given out.
-            let synced = tokio::time::timeout(CHANGE_TIMEOUT, self.log.sync_all()).await;
-            synced.map_err(|_| Refusal::TimedOut(what))?.map_err(Refusal::of_log)?;
+            self.log.sync_all().await.map_err(Refusal::of_log)?;
             // The last leader may have given out an id that is not applied here yet.
             self.require_applied(CHANGE_TIMEOUT).await.map_err(|_| Refusal::TimedOut(what))?;
             let member = self.next_member();
             let is_over = || self.is_known(member.0) || has_moved();
             self.propose_until(Part::Enrol { member }, what, is_over).await.map(|()| member)
-        }
-        .await;
+        };
+        // The newcomer waits no longer than this.
+        let enrolled = tokio::time::timeout(CHANGE_TIMEOUT, enrolling).await;
         // Another leader may have committed the same id for another process.
-        if has_moved() { Err(Refusal::Moved) } else { enrolled }
+        if has_moved() {
+            Err(Refusal::Moved)
+        } else {
+            enrolled.unwrap_or(Err(Refusal::TimedOut(what)))
+        }
     }
 
     /// Waits until `member` is fit to vote. Gives up early if it dies or is removed, or if this

@@ -294,9 +294,9 @@ impl Cluster {
         Ok(format!("member {leader} is the leader"))
     }
 
-    /// Confirms leadership with a quorum, and waits up to `limit` until every acknowledged change is applied.
+    /// Confirms leadership with a quorum, and waits until every acknowledged change is applied. Each has `limit`.
     pub(in crate::cluster) async fn require_applied(&self, limit: Duration) -> Result<(), Refusal> {
-        if !until(LEADER_TIMEOUT, || self.inbox.is_open()).await {
+        if !until(limit, || self.inbox.is_open()).await {
             return Err(Refusal::Moved);
         }
         if !planted::is(Bug::DeposedSelects) {
