@@ -2,7 +2,8 @@
 //!
 //! [`Roster`] computes the steps. A change can safely stop after any of them: a learner is promoted
 //! only once it has caught up, and a member that is being replaced stays a voter until its
-//! replacement is one. Any later leader completes an interrupted change.
+//! replacement is one. Any later leader completes an interrupted step and promotes a learner, but
+//! does not know which member that learner was to replace.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
