@@ -11,7 +11,7 @@ use crate::declaration::CORE_PEERS;
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::plan::is_up;
 use crate::report::{Stop, Survey, members};
-use beanpole_protocol::admin::{Administrator, ClusterStatus, Reply, Request, Role};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, MemberStatus, Reply, Request, Role};
 
 /// After this many rounds without a leader, there is no quorum to protect.
 const LEADERLESS_ROUNDS_MAX: u32 = 8;
@@ -99,9 +99,13 @@ impl Peers {
 /// `status` is the leader's.
 pub(crate) fn decide(own: &str, status: &ClusterStatus, survey: &Survey) -> Verdict {
     let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
-    let stopping =
-        || members(survey).filter(|(_, it)| it.cluster == status.cluster && it.stop > Stop::No);
-    let mut others = voters().filter(|it| it.id != status.this_member && is_up(it));
+    let answering = || members(survey).filter(|(_, it)| it.cluster == status.cluster);
+    let stopping = || answering().filter(|(_, it)| it.stop > Stop::No);
+    // After a short pause of the leader, it has heard none of the voters that are running.
+    let is_running = |voter: &MemberStatus| {
+        is_up(voter) || answering().any(|(address, _)| *address == voter.address)
+    };
+    let mut others = voters().filter(|it| it.id != status.this_member && is_running(it));
     if voters().all(|it| it.id != status.this_member)
         || others.all(|voter| stopping().any(|(address, _)| *address == voter.address))
     {

@@ -303,6 +303,13 @@ fn members_stop_one_at_a_time_unless_all_are_stopping() {
     );
 }
 
+#[test]
+fn voters_that_answer_keep_a_member_from_stopping_although_the_leader_has_not_heard_them() {
+    let status = ClusterStatus { this_member: 2, ..status("abc", "ac") };
+    let others = [member("a", "abc", 1, |_| {}), member("c", "abc", 3, |_| {})];
+    assert_eq!(stop::decide("b", &status, &survey(others, "")), Verdict::Claim);
+}
+
 /// A restored member that has no quorum.
 #[derive(Default)]
 struct Restored {
