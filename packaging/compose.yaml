@@ -8,7 +8,7 @@
 name: beanpole
 
 x-member: &member
-  image: ${BEANPOLE_IMAGE:-beanpole:0.7.0}
+  image: ${BEANPOLE_IMAGE:-beanpole:0.8.0}
   restart: unless-stopped
   environment:
     BEANPOLE_MEMORY: 256M
@@ -32,7 +32,7 @@ services:
     command: [member, --declaration, /etc/beanpole/cluster.toml, --address, queue-3]
     volumes: ["queue-3:/var/lib/beanpole", "./compose:/etc/beanpole:ro,z"]
   agent:
-    image: ${BEANPOLE_IMAGE:-beanpole:0.7.0}
+    image: ${BEANPOLE_IMAGE:-beanpole:0.8.0}
     restart: unless-stopped
     command:
       - agent

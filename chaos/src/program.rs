@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The commit of release 0.6.0. Its members have to work in one cluster with those of this checkout.
-const RELEASED: &str = "37cd5a8e520a01b9b0d9c27de7fd78094a7f67e4";
+/// The commit of release 0.7.0. Its members have to work in one cluster with those of this checkout.
+const RELEASED: &str = "038ac2e7d02e93daca4aa448e8415fc4d4fb9031";
 
 /// Tells cargo where its intermediate files go, if not to the target directory. The CI gate sets it.
 const BUILD_DIR: &str = "CARGO_BUILD_BUILD_DIR";

@@ -14,7 +14,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   initContainers:
     - name: beanpole-agent
-      image: beanpole:0.7.0
+      image: beanpole:0.8.0
       restartPolicy: Always
       args:
         - agent

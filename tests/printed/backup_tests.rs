@@ -27,15 +27,15 @@ impl Administrator for Mock {
 fn a_remote_command_before_the_last_release_is_refused_with_the_upgrade_step() {
     let (member, _server) = Machine::created("");
     let nightly = member.log_in("--backup nightly");
-    for field in ["", r#""client_version":"0.5.0","#] {
+    for field in ["", r#""client_version":"0.6.0","#] {
         let reply = begin_backup(&nightly, &member, field);
-        assert!(reply.contains("before 0.6.0: upgrade beanpole on the client's host"), "{reply}");
+        assert!(reply.contains("before 0.7.0: upgrade beanpole on the client's host"), "{reply}");
     }
     let clients = member.output(&format!("cluster clients {MEMBER}"));
-    assert!(clients.contains("0.5.0"), "{clients}");
+    assert!(clients.contains("0.6.0"), "{clients}");
     // A later release may begin with a request that this one does not know.
     let unknown_first = "\"client_version\":\"0.8.0\",\"do\":\"unknown\"}\n{";
-    for field in [r#""client_version":"0.6.0","#, unknown_first] {
+    for field in [r#""client_version":"0.7.0","#, unknown_first] {
         let reply = begin_backup(&nightly, &member, field);
         assert!(reply.contains("is_confirmed"), "{reply}");
     }

@@ -219,7 +219,7 @@ fn a_single_server_waits_for_a_day_or_for_the_command() {
 }
 
 #[test]
-fn the_rise_keeps_the_rules_of_each_tube_and_allows_off() {
+fn the_rise_to_the_floor_keeps_the_rules_of_each_tube() {
     let left = Left::of_format(6, "hidden");
     let mut server = left.single();
     let run = |line: &str| run_to_end(&mut left.command(line)).unwrap();
@@ -227,21 +227,11 @@ fn the_rise_keeps_the_rules_of_each_tube_and_allows_off() {
         let shown = run(&format!("tube show {tube} --json")).stdout;
         serde_json::from_str::<Value>(&shown).unwrap()["rules"][0]["values"].take()
     };
-    for rule in ["max_jobs=off", "dead_letter=off", "max_deliveries=3"] {
-        let refused = run(&format!("tube set new {rule}"));
-        assert!(refused.code == Some(1) && refused.stdout.contains("level 7"), "{refused:?}");
-    }
-    assert!(run("tube set alone rate=1/s").stdout.contains("no longer apply to alone: max_f"));
-    run("tube set copy rate=1/s --inherit");
-    assert_eq!(values("copy"), json!({"max_failures": "1", "max_jobs": "2", "rate": "1/s"}));
-
-    let tubes =
-        ["alone", "copy", "late", "late-news", "late-mail", "late-video", "late-news.europe"];
-    let mut expected = tubes.map(values);
-    for limited in &mut expected[4..] {
+    let tubes = ["late", "late-news", "late-mail", "late-video", "late-news.europe"];
+    let mut expected = tubes.map(|tube| left.answers().recorded_rules(tube));
+    for limited in &mut expected[2..] {
         limited["overrun"] = json!("10m");
     }
-    assert_eq!(run("cluster finish-upgrade").code, Some(0));
     assert_eq!(tubes.map(values), expected);
     server.restart();
     assert_eq!(tubes.map(values), expected);

@@ -34,7 +34,7 @@ use crate::conformance::converse;
 use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now, run_to_end};
 
 /// The level and data format of this build.
-const NEWEST: u32 = 7;
+const NEWEST: u32 = 8;
 
 /// The addresses of the members, which are in their data. See `generator/queue_scenes.py`.
 const MEMBER_ADDRESSES: [&str; 3] = ["127.0.111.1:11400", "127.0.111.2:11400", "127.0.111.3:11400"];

@@ -1,4 +1,4 @@
-//! Tests this build beside the real program of 0.5.0, which it no longer supports. `OLDER_PROGRAM` is its path.
+//! Tests this build beside the real program of 0.6.0, which it no longer supports. `OLDER_PROGRAM` is its path.
 
 use std::env;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use crate::support::{
 };
 
 const CLIENT_REFUSAL: &str =
-    "do not serve clients before 0.6.0: upgrade beanpole on the client's host";
+    "do not serve clients before 0.7.0: upgrade beanpole on the client's host";
 /// The exit status of a member that the cluster has refused.
 const EXPELLED: i32 = 78;
 
@@ -20,7 +20,7 @@ fn older_program() -> PathBuf {
 fn older_cluster(members: u8) -> Cluster {
     let options = ClusterOptions { members, ..ClusterOptions::of(older_program()) };
     let mut cluster = Cluster::start_with(options).expect("it starts");
-    cluster.wait_for("level 5", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level == Some(5)));
+    cluster.wait_for("level 6", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level == Some(6)));
     cluster
 }
 
@@ -51,7 +51,7 @@ fn a_minority_that_was_upgraded_too_early_leaves_the_old_cluster_serving() {
         for member in 0..upgraded[0] {
             cluster.wait_serving(member);
             cluster.client(member).expect_prefix("put 0 0 60 1\r\nx", "INSERTED ");
-            assert_eq!(cluster.status(member).expect("it runs").level, Some(5));
+            assert_eq!(cluster.status(member).expect("it runs").level, Some(6));
         }
         let problems = cluster.problems(upgraded[0]).expect("it answers");
         assert!(problems.iter().any(|it| it.kind == "too-old"), "{}", cluster.logs());
@@ -72,7 +72,7 @@ fn an_upgraded_majority_keeps_the_jobs_and_refuses_the_old_member() {
     cluster.client(2).expect("peek 1", "FOUND 1 3\r\nold");
     cluster.spawn(0);
     assert_eq!(cluster.wait_for_end(0, PATIENCE).and_then(|it| it.code()), Some(EXPELLED));
-    let refusal = "runs beanpole 0.5.0, which does not support the cluster's level 6: upgrade it";
+    let refusal = "runs beanpole 0.6.0, which does not support the cluster's level 7: upgrade it";
     assert!(cluster.log(0).contains(refusal), "{}", cluster.log(0));
 }
 

@@ -41,7 +41,7 @@ fn a_directory_stays_locked_after_its_lock_file_is_deleted() {
 fn a_server_and_a_process_that_only_locks_the_file_exclude_each_other() {
     let host = Machine::new();
     let mut server = host.start(SERVER, READY);
-    // This is how 0.6.0 locks a directory.
+    // This is all that a host sees of a lock on NFS.
     let file = File::open(host.path("jobs/lock")).unwrap();
     assert!(matches!(file.try_lock(), Err(TryLockError::WouldBlock)));
     server.kill();

@@ -10,7 +10,7 @@ fn server() -> Server {
 
 #[test]
 fn a_client_before_the_last_release_is_refused_and_the_log_names_the_upgrade() {
-    for version in [None, Some("0.5.0"), Some("unknown")] {
+    for version in [None, Some("0.6.0"), Some("unknown")] {
         let mut server = server();
         let mut old = Trunk::without_version(server.connect());
         match version {
@@ -20,10 +20,10 @@ fn a_client_before_the_last_release_is_refused_and_the_log_names_the_upgrade() {
         assert!(old.client.reply_line().is_err(), "{version:?} is still connected");
         wait_for_log(
             || server.log(),
-            "do not serve clients before 0.6.0: upgrade beanpole on the client's host",
+            "do not serve clients before 0.7.0: upgrade beanpole on the client's host",
         );
         let mut supported = Trunk::without_version(server.connect());
-        supported.report_version("0.6.0");
+        supported.report_version("0.7.0");
         supported.open(1, 1);
     }
 }

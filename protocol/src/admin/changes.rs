@@ -103,7 +103,7 @@ pub struct JobsChanged {
     pub looked_at: u64,
     /// For the next step, if there may be more.
     pub next: Option<String>,
-    /// What a step of a move has taken. A leader of 0.6.0 does not tell.
+    /// What a step of a move has taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved: Option<MovedJobs>,
 }
@@ -138,7 +138,7 @@ pub struct PutRequest {
 /// A pause of tubes.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct PauseRequest {
-    /// The pattern of the tubes. Before level 7, it covers only those that exist.
+    /// The pattern of the tubes.
     pub tubes: String,
     /// For how long, seconds; 0 ends a pause.
     pub seconds: u32,

@@ -44,7 +44,7 @@ pub enum StagingRequest {
     },
     /// List the samples of the last imports that have published jobs.
     Imports,
-    /// Give later jobs no id below `next`. It needs level 7.
+    /// Give later jobs no id below `next`.
     RaiseIds {
         /// At most [`RAISED_ID_MAX`].
         next: u64,

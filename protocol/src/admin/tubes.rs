@@ -67,7 +67,7 @@ pub enum TubeSort {
     Ready,
     /// By the number of buried jobs.
     Buried,
-    /// By the bytes of the jobs. A member of 0.6.0 refuses it.
+    /// By the bytes of the jobs.
     Bytes,
 }
 
@@ -95,7 +95,7 @@ pub struct TubeStatus {
     pub reserved: u64,
     pub delayed: u64,
     pub buried: u64,
-    /// The total length of the bodies of all those jobs. `None` while the member counts them, and from one of 0.6.0.
+    /// The total length of the bodies of all those jobs. `None` while the member counts them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Jobs put into it since it exists.
@@ -387,8 +387,7 @@ pub struct PatternRules {
     pub pattern: String,
     /// The values by their keys, as people type them.
     pub values: BTreeMap<String, String>,
-    /// Whether its tubes also get rules from less specific patterns. That depends only on the cluster's level.
-    #[serde(default)]
+    /// Always true: its tubes also get rules from less specific patterns. Commands of 0.7.0 read this field.
     pub inherits: bool,
 }
 

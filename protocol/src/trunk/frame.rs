@@ -21,7 +21,7 @@ pub const LEASE_MILLIS_MIN: u32 = 1_000;
 /// The longest lease, milliseconds.
 pub const LEASE_MILLIS_MAX: u32 = 60_000;
 
-/// The lease of a client whose user has chosen none, milliseconds. From level 7, silence does not take its jobs before their
+/// The lease of a client whose user has chosen none, milliseconds. Silence does not take its jobs before their
 /// TTR. It is a valid lease, so that members of every release accept it, and one that no whole number of seconds gives.
 pub const LEASE_MILLIS_UNSET: u32 = 10_001;
 

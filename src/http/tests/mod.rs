@@ -178,7 +178,7 @@ fn a_large_change_goes_on_in_steps_until_somebody_stops_it() {
     let page = begun.header("location").to_owned();
     let done = site.follow(&page, |_| false);
     assert!(done.body.contains("Done: 90 jobs"), "{}", done.body);
-    assert!(!done.body.contains("Undo"), "this server names no ids, like 0.6.0: {}", done.body);
+    assert!(!done.body.contains("Undo"), "this server names no ids: {}", done.body);
     let asked = site.server.changes.lock().clone();
     assert_eq!(asked.len(), 9, "the server does ten jobs in a step");
     let to = JobChange::MoveTo("trash.tube-00007".to_owned());

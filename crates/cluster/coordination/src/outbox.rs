@@ -307,13 +307,13 @@ impl Outbox {
     }
 
     /// Must follow each beat of the lease, with the ticks since the last. `next_key` is [`beanpole_queue::Queue::next_key`].
-    pub fn beat(&self, passed: u64, next_key: Option<u64>) {
+    pub fn beat(&self, passed: u64, next_key: u64) {
         let mut ops = self.ops.lock();
         self.notice_absence(&mut ops);
         // The ticks of a pause do not count towards the end of its absence.
         let passed = if self.lease.state() == LeaseState::Valid { passed } else { 0 };
         // A member that the leader no longer hears may still learn of new keys.
-        ops.absence.pass(passed, next_key.filter(|_| self.lease.keeps_up()));
+        ops.absence.pass(passed, self.lease.keeps_up().then_some(next_key));
     }
 
     /// True if an op that needs a commit is not applied yet.

@@ -16,13 +16,13 @@ pub struct MemberInfo {
 }
 
 /// The first version that knows each level from the floor on.
-const KNOWN_SINCE: [(Level, [u64; 3]); 2] = [(Level::FLOOR, [0, 6, 0]), (Level::NEWEST, [0, 7, 0])];
+const KNOWN_SINCE: [(Level, [u64; 3]); 2] = [(Level::FLOOR, [0, 7, 0]), (Level::NEWEST, [0, 8, 0])];
 
 /// The oldest release that works with this one.
-const OLDEST_VERSION: &str = "0.6.0";
+const OLDEST_VERSION: &str = "0.7.0";
 
 /// The step that brings a cluster to [`Level::FLOOR`] while it serves.
-pub const FLOOR_FIX: &str = "upgrade the older members to 0.6.0, and run \"beanpole cluster finish-upgrade\" on one of them";
+pub const FLOOR_FIX: &str = "upgrade the older members to 0.7.0, and run \"beanpole cluster finish-upgrade\" on one of them";
 
 /// An agent, a Rust client or a remote command is older than the last release.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -32,7 +32,6 @@ pub use fate::Fate;
 pub use member::Member;
 pub use peers::Peers;
 pub use report::Introduction;
-pub use rules::check_exemptions;
 #[doc(hidden)]
 pub use wire::decode_for_fuzzing;
 pub use wire::{PROBE_BYTE, introduction, report_replacement};

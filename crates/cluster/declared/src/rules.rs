@@ -4,6 +4,7 @@
 //! `expire`, could reach a tube before the exception that is declared for it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::declaration::Declaration;
 use crate::member::Member;
@@ -11,7 +12,7 @@ use crate::peers::Peers;
 use crate::report::{Survey, members};
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange, TRASH_PREFIX};
 use beanpole_protocol::{
-    INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions, is_off,
+    INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions,
     rule_name,
 };
 
@@ -27,10 +28,9 @@ impl Declaration {
         in_order(&self.tubes).into_iter().map(change).collect()
     }
 
-    /// Whether the leader would undo this change. `inherits` says whether the level allows `off`.
-    pub fn contradicts(&self, change: &RulesChange, inherits: bool) -> bool {
+    /// Whether the leader would undo this change.
+    pub fn contradicts(&self, change: &RulesChange) -> bool {
         let Some(declared) = self.tubes.get(&change.pattern) else { return false };
-        let declared = to_store(declared, inherits);
         let mut rules =
             change.values.iter().filter_map(|(key, value)| canonical_rule(key, value).ok());
         rules.any(|(key, value)| declared.get(key).map_or("", String::as_str) != value)
@@ -47,6 +47,15 @@ impl Peers {
         let survey = self.survey(addresses).await;
         check_agreement(&self.declaration(), &survey)
     }
+
+    /// Compares the declaration with the `stored` rules, which must have been read after the `level`.
+    ///
+    /// # Errors
+    ///
+    /// The lines that the declaration lacks.
+    pub fn check_exemptions(&self, level: u32, stored: &BTreeMap<String, Values>) -> Result<(), String> {
+        self.exemptions.check(&self.declaration(), level, stored)
+    }
 }
 
 /// Runs on the leader. The error says which rules are not in force.
@@ -54,20 +63,21 @@ pub(crate) async fn follow(
     leader: &dyn Member,
     declaration: &Declaration,
     survey: &Survey,
+    exemptions: &Exemptions,
 ) -> Result<(), String> {
     check_agreement(declaration, survey)?;
-    if declaration.tubes.is_empty() {
+    // Read before the rules, which have their exemptions only from this level on.
+    let level = leader.local_status().level.unwrap_or_default();
+    if declaration.tubes.is_empty() || level < INHERITANCE_LEVEL {
         return Ok(());
     }
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
     let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
-    // Read after the rules: if the rise came in between, its exemptions would otherwise be removed.
-    let inherits = leader.local_status().level.is_some_and(|level| level >= INHERITANCE_LEVEL);
+    exemptions.check(declaration, level, &present)?;
     let (mut pending, mut outcome) = (declaration.invalid_patterns.clone(), Ok(()));
     for (pattern, declared) in in_order(&declaration.tubes) {
         let old = present.get(pattern.as_str()).cloned().unwrap_or_default();
-        let declared = to_store(declared, inherits);
-        if old == declared {
+        if old == *declared {
             continue;
         }
         let is_needed = |other: &&TubePattern| match other.precedence() < pattern.precedence() {
@@ -78,7 +88,7 @@ pub(crate) async fn follow(
             Some(other) => Reply::refused(format!("they wait for those of {other}")),
             None => {
                 let removed = old.into_keys().map(|key| (key, String::new()));
-                let values = removed.chain(declared).collect();
+                let values = removed.chain(declared.clone()).collect();
                 let change = RulesChange { pattern: pattern.to_string(), values };
                 leader.execute(Request::ChangeRules(change)).await
             }
@@ -93,7 +103,7 @@ pub(crate) async fn follow(
             pending.push(pattern);
         }
     }
-    outcome.and_then(|()| if inherits { Ok(()) } else { check_exemptions(declaration, &present) })
+    outcome
 }
 
 /// The error names a member that declares other rules.
@@ -109,16 +119,41 @@ fn check_agreement(declaration: &Declaration, survey: &Survey) -> Result<(), Str
     }
 }
 
-/// The rise of the level gives stored patterns the `off` values that keep the rules of their tubes. A declaration that lacks
-/// them would remove them again, with nobody watching.
-///
-/// # Errors
-///
-/// The lines that the declaration lacks.
-pub fn check_exemptions(
-    declaration: &Declaration,
-    stored: &BTreeMap<String, Values>,
-) -> Result<(), String> {
+/// Protects the `off` values with which the rise to [`INHERITANCE_LEVEL`] keeps the rules of each tube. That rise waits for
+/// no declaration, and one that lacks those values would remove them again, with nobody watching.
+#[derive(Debug, Default)]
+pub(crate) struct Exemptions {
+    /// Whether this process has seen a declaration that lacked none. Whoever removes a value from that one means it.
+    were_declared: AtomicBool,
+}
+
+impl Exemptions {
+    /// The error has the lines that the declaration lacks.
+    fn check(
+        &self,
+        declaration: &Declaration,
+        level: u32,
+        stored: &BTreeMap<String, Values>,
+    ) -> Result<(), String> {
+        // The next level waits for this check, so a cluster beyond it has passed.
+        if level != INHERITANCE_LEVEL || self.were_declared.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let lacking = lacking_exemptions(declaration, stored);
+        if lacking.is_empty() {
+            self.were_declared.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        Err(format!(
+            "the tube rules stay as they are, because declared tubes would otherwise inherit the rules of broader \
+             patterns: add {}",
+            lacking.join("; ")
+        ))
+    }
+}
+
+/// For each declared table, the stored values that keep its tubes from inheriting a rule, and that it lacks.
+fn lacking_exemptions(declaration: &Declaration, stored: &BTreeMap<String, Values>) -> Vec<String> {
     let mut all = stored.clone();
     all.extend(declaration.tubes.clone());
     let parse = |values: &Values| -> TubeRules {
@@ -129,8 +164,10 @@ pub fn check_exemptions(
     let needed =
         exemptions(&book.iter().map(|(pattern, rules)| (pattern, rules)).collect::<Vec<_>>());
     let mut tables = Vec::new();
-    for ((pattern, _), rules) in book.iter().zip(needed) {
-        // No rule will apply to the trash.
+    for ((pattern, _), mut rules) in book.iter().zip(needed) {
+        let stored = stored.get(pattern.as_str());
+        rules.retain(|rule| stored.and_then(|it| it.get(rule.key())) == Some(&rule.value()));
+        // No rule applies to the trash.
         let is_trash = pattern.as_str().starts_with(TRASH_PREFIX);
         if declaration.tubes.contains_key(pattern.as_str()) && !is_trash && !rules.is_empty() {
             let lines =
@@ -142,25 +179,7 @@ pub fn check_exemptions(
             ));
         }
     }
-    match tables.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
-            "level {INHERITANCE_LEVEL} has to wait, because declared tubes would then inherit the rules of broader patterns. To keep \
-             them as they are, upgrade all members, and then add {}",
-            tables.join("; ")
-        )),
-    }
-}
-
-/// The rules to store for a table. Before there is inheritance, a pattern hides whatever it does not set, and the rise
-/// of the level turns that into `off`. So the pattern only has to exist.
-fn to_store(declared: &Values, inherits: bool) -> Values {
-    let mut values = declared.clone();
-    values.retain(|key, value| inherits || !is_off(key, value));
-    if values.is_empty() && !declared.is_empty() {
-        values.insert("coalesce".to_owned(), false.to_string());
-    }
-    values
+    tables
 }
 
 /// The most specific pattern first, and then the removals in the opposite order.
@@ -170,4 +189,54 @@ fn in_order(tubes: &BTreeMap<String, Values>) -> Vec<(TubePattern, &Values)> {
     all.sort_by_cached_key(|(pattern, _)| pattern.precedence());
     let (removed, set): (Vec<_>, Vec<_>) = all.into_iter().partition(|(_, it)| it.is_empty());
     set.into_iter().chain(removed.into_iter().rev()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::declared;
+
+    fn book(tables: &[&str]) -> BTreeMap<String, Values> {
+        let table = |line: &&str| {
+            let (pattern, rules) = line.split_once(' ').expect("it has rules");
+            let rules = rules.split(' ').filter_map(|rule| rule.split_once('='));
+            (pattern.to_owned(), rules.map(|(key, value)| (key.into(), value.into())).collect())
+        };
+        tables.iter().map(table).collect()
+    }
+
+    const WITHOUT_OFF: [&str; 2] = ["* max_jobs=9", "a max_failures=1"];
+    const WITH_OFF: [&str; 2] = ["* max_jobs=9", "a max_failures=1 max_jobs=off"];
+
+    fn check(exemptions: &Exemptions, tables: &[&str], level: u32, stored: &[&str]) -> bool {
+        let declaration = Declaration { tubes: book(tables), ..declared("a") };
+        exemptions.check(&declaration, level, &book(stored)).is_ok()
+    }
+
+    #[test]
+    fn only_a_stored_exemption_that_is_needed_and_not_declared_holds_the_rules_back() {
+        let cases: [(&[&str], u32, &[&str], bool); 6] = [
+            (&WITHOUT_OFF, 7, &WITH_OFF, false),
+            (&WITH_OFF, 7, &WITH_OFF, true),
+            // The tube inherits already, or will have nothing to inherit.
+            (&WITHOUT_OFF, 7, &WITHOUT_OFF, true),
+            (&["* max_failures=2", "a max_failures=1"], 7, &WITH_OFF, true),
+            // The pattern is not declared, so it stays as it is.
+            (&["* max_jobs=9"], 7, &WITH_OFF, true),
+            (&WITHOUT_OFF, 8, &WITH_OFF, true),
+        ];
+        for (tables, level, stored, expected) in cases {
+            let passes = check(&Exemptions::default(), tables, level, stored);
+            assert_eq!(passes, expected, "{tables:?} at level {level} over {stored:?}");
+        }
+    }
+
+    #[test]
+    fn an_exemption_can_be_removed_once_it_was_declared_at_its_level() {
+        let exemptions = Exemptions::default();
+        assert!(check(&exemptions, &WITHOUT_OFF, 6, &WITHOUT_OFF));
+        assert!(!check(&exemptions, &WITHOUT_OFF, 7, &WITH_OFF));
+        assert!(check(&exemptions, &WITH_OFF, 7, &WITH_OFF));
+        assert!(check(&exemptions, &WITHOUT_OFF, 7, &WITH_OFF));
+    }
 }

@@ -139,7 +139,8 @@ impl Peers {
         if listed.iter().any(|address| !survey.contains_key(address)) {
             survey.extend(self.survey(listed).await);
         }
-        self.note(Source::Rules, rules::follow(member, &self.declaration(), &survey).await.err());
+        let followed = rules::follow(member, &self.declaration(), &survey, &self.exemptions).await;
+        self.note(Source::Rules, followed.err());
         let planned = self.plan(&status, &survey);
         self.note(Source::Membership, planned.as_ref().err().cloned());
         let reply = match planned {

@@ -20,7 +20,7 @@ fn list(letters: &str) -> BTreeSet<String> {
     letters.chars().map(String::from).collect()
 }
 
-fn declared(letters: &str) -> Declaration {
+pub(crate) fn declared(letters: &str) -> Declaration {
     let secret = DeclaredSecret::new(&"s".repeat(32)).unwrap();
     Declaration::new(list(letters).into_iter().collect(), secret)
 }
@@ -369,9 +369,12 @@ fn a_restored_member_refuses_puts_until_its_learner_votes() {
 
 #[test]
 fn without_a_quorum_only_one_pattern_is_tried() {
-    let (member, mut declaration) = (Restored::default(), declared("abc"));
+    let status = ClusterStatus { level: Some(8), ..ClusterStatus::default() };
+    let (member, mut declaration) = (Restored { status, ..Restored::default() }, declared("abc"));
     let values = || [("max_jobs".to_owned(), "1".to_owned())].into();
     declaration.tubes = list("xyz").into_iter().map(|pattern| (pattern, values())).collect();
-    assert!(rules::follow(&member, &declaration, &Survey::new()).now_or_never().unwrap().is_err());
+    let (survey, exemptions) = (Survey::new(), rules::Exemptions::default());
+    let followed = rules::follow(&member, &declaration, &survey, &exemptions);
+    assert!(followed.now_or_never().unwrap().is_err());
     assert_eq!(member.changes.into_inner(), 1);
 }

@@ -82,7 +82,7 @@ pub async fn introduction(address: &str, secret: &DeclaredSecret) -> Result<Intr
 ///
 /// # Errors
 ///
-/// It has not answered. A refusal is no error, because a member of the last release does not know the question.
+/// It has not answered.
 pub async fn report_replacement(address: &str, secret: &DeclaredSecret) -> Result<(), String> {
     ask(&Endpoint::shared(address), secret, &Question::Replaced).await.map(drop)
 }

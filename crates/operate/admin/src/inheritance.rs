@@ -13,6 +13,9 @@ use serde::Serialize;
 /// Rules of which a pattern can have only one.
 const DELAY_KEYS: [&str; 2] = ["backoff", "retry_delays"];
 
+/// A member serves only at levels at which tubes inherit rules.
+const INHERITS: bool = true;
+
 /// A rule of a tube, which may be `off`, and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SourcedRule {
@@ -30,9 +33,9 @@ pub struct SourcedRule {
 pub fn effective(all: &[PatternRules], tubes: &str) -> Vec<SourcedRule> {
     let book: Vec<_> = all.iter().filter_map(parsed).collect();
     let book = book.iter().map(|(pattern, rules)| (pattern, rules));
-    let has_rules = has_rules(tubes, inherits(all));
+    let has_rules = has_rules(tubes, INHERITS);
     let matching = book.clone().filter(|(pattern, _)| has_rules && pattern.matches(tubes));
-    let rules = effective_rules(matching, book, inherits(all));
+    let rules = effective_rules(matching, book, INHERITS);
     let sourced = rules.into_iter().map(|it| SourcedRule {
         key: it.rule.key(),
         value: it.rule.value(),
@@ -48,11 +51,6 @@ pub fn in_force(all: &[PatternRules], tubes: &str) -> BTreeMap<String, String> {
     rules.map(|it| (it.key.to_owned(), it.value)).collect()
 }
 
-/// Whether the cluster's level lets tubes inherit rules.
-pub fn inherits(all: &[PatternRules]) -> bool {
-    all.iter().any(|rules| rules.inherits)
-}
-
 /// The rules that all tubes of `pattern` would fall back to if it had none.
 pub fn parent<'a>(all: &'a [PatternRules], pattern: &TubePattern) -> Option<&'a PatternRules> {
     outranked(all, pattern).find(|(other, _)| other.covers(pattern)).map(|(_, rules)| rules)
@@ -66,7 +64,7 @@ pub fn copy(change: &mut RulesChange, from: &PatternRules, all: &[PatternRules])
     missing.retain(|key, _| !own.iter().any(|it| is_same(it, key)));
     for (key, value) in change.values.iter_mut().filter(|(_, value)| value.is_empty()) {
         // `burst` comes only with `rate`, which is copied.
-        if key != "burst" && from.values.get(key).is_some_and(|it| is_inherited(from, key, it)) {
+        if key != "burst" && from.values.get(key).is_some_and(|it| is_inherited(key, it)) {
             OFF.clone_into(value);
         }
     }
@@ -83,7 +81,7 @@ pub fn dropped(change: &RulesChange, all: &[PatternRules]) -> Vec<PatternRules> 
     let mut dropped = Vec::new();
     for (other, rules) in outranked(all, &pattern).filter(|(other, _)| other.overlaps(&pattern)) {
         let mut hidden = missing(change, rules);
-        hidden.values.retain(|key, value| !is_inherited(rules, key, value));
+        hidden.values.retain(|key, value| !is_inherited(key, value));
         dropped.push(hidden);
         if other.covers(&pattern) {
             break;
@@ -99,8 +97,8 @@ fn parsed(rules: &PatternRules) -> Option<(TubePattern, TubeRules)> {
     Some((TubePattern::new(&rules.pattern).ok()?, known.collect()))
 }
 
-fn is_inherited(from: &PatternRules, key: &str, value: &str) -> bool {
-    from.inherits && TubeRule::read(key, value).is_ok_and(|rule| rule.is_inheritable())
+fn is_inherited(key: &str, value: &str) -> bool {
+    TubeRule::read(key, value).is_ok_and(|rule| rule.is_inheritable())
 }
 
 fn outranked<'a>(
@@ -149,7 +147,7 @@ mod tests {
         PatternRules {
             pattern,
             values: values.map(|(key, value)| (key.into(), value.into())).collect(),
-            inherits: false,
+            inherits: true,
         }
     }
 
@@ -159,25 +157,18 @@ mod tests {
     }
 
     fn all() -> [PatternRules; 4] {
-        [
-            "old max_failures=9",
-            "*.eu expire=1h",
-            "m* max_jobs=5",
-            "* max_failures=3 failed_to=dead retry_delays=1s",
-        ]
-        .map(rules)
+        ["old max_failures=9", "*.eu expire=1h", "m* max_jobs=5", "* max_failures=3 expire=2h"]
+            .map(rules)
     }
 
     #[test]
     fn a_new_pattern_names_the_rules_that_it_hides() {
         for (typed, expected) in [
-            ("a max_jobs=1", &["* max_failures=3 failed_to=dead retry_delays=1s"][..]),
-            ("a max_failures= backoff=1s", &["* failed_to=dead"]),
-            ("a max_failures=1 backoff=", &["* failed_to=dead retry_delays=1s"]),
-            ("dead max_failures=1", &["* retry_delays=1s"]),
-            ("mail* max_reserved=1", &["*.eu expire=1h", "m* max_jobs=5"]),
-            ("mail*.us max_reserved=1", &["m* max_jobs=5"]),
-            ("mail max_jobs=1", &[]),
+            ("a max_jobs=1", &["* expire=2h"][..]),
+            ("a max_jobs=1 expire=", &[]),
+            ("a expire=1m", &[]),
+            ("mail* max_reserved=1", &["*.eu expire=1h"]),
+            ("mail*.us max_reserved=1", &[]),
             ("old max_jobs=1", &[]),
             ("a max_jobs=", &[]),
         ] {
@@ -187,10 +178,9 @@ mod tests {
     }
 
     #[test]
-    fn with_inheritance_only_rules_that_drop_jobs_are_hidden_and_a_copy_has_the_same_effect() {
-        let inheriting = |line| PatternRules { inherits: true, ..rules(line) };
-        let all = ["old weight=2 max_jobs=off", "* expire=1h max_jobs=5 rate=off"].map(inheriting);
-        assert_eq!(dropped(&change("a weight=2"), &all), [inheriting("* expire=1h")]);
+    fn only_rules_that_drop_jobs_are_hidden_and_a_copy_has_the_same_effect() {
+        let all = ["old weight=2 max_jobs=off", "* expire=1h max_jobs=5 rate=off"].map(rules);
+        assert_eq!(dropped(&change("a weight=2"), &all), [rules("* expire=1h")]);
         for (typed, expected) in [
             ("a weight=2", "a weight=2 expire=1h max_jobs=5"),
             ("a weight=2 expire= max_jobs=", "a weight=2 expire= max_jobs=off"),

@@ -15,7 +15,7 @@ pub struct Options {
     /// milliseconds.
     ///
     /// The default, 10,001 ms, stands for no choice: a session without contact then keeps each job
-    /// until its TTR ends. If its process ends, or the cluster is below level 7, that is an ordinary lease.
+    /// until its TTR ends. If its process ends, that is an ordinary lease.
     pub lease: Duration,
     /// The timeout for connecting to a member. At least 1 ms; 1 s by default.
     pub dial_timeout: Duration,

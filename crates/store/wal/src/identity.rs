@@ -43,7 +43,7 @@ const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this version knows. Older versions refuse a directory of this format,
 /// because they cannot read all records in it.
-pub const FORMAT_NEWEST: u32 = 7;
+pub const FORMAT_NEWEST: u32 = 8;
 
 const FILE_BYTES: usize = 64;
 

@@ -1,7 +1,7 @@
 //! The lock that gives a data directory to one process.
 //!
-//! It has two parts. The `flock` of the file `lock` is all that 0.6.0 knows, and all that other hosts see on NFS. But
-//! that file can be deleted, so the directory itself is claimed too. Setup commands keep an `flock` on the directory
+//! It has two parts. The `flock` of the file `lock` is all that other hosts see on NFS. But that
+//! file can be deleted, so the directory itself is claimed too. Setup commands keep an `flock` on the directory
 //! while their server starts, so the claim is an open file description lock, which is independent of that.
 
 use std::io::{self, ErrorKind};

@@ -189,7 +189,7 @@ fn keyed_puts_are_marked_from_the_start_of_an_absence_until_shortly_after_it() {
     };
     let be_present = |ticks, keys| {
         outbox.lease.renew(outbox.lease.tick());
-        (0..ticks).for_each(|_| outbox.beat(1, Some(keys)));
+        (0..ticks).for_each(|_| outbox.beat(1, keys));
     };
     be_present(25, 7);
     put();
@@ -197,7 +197,7 @@ fn keyed_puts_are_marked_from_the_start_of_an_absence_until_shortly_after_it() {
     put();
     outbox.lease.revoke();
     assert_eq!(take_marks(), [Some(7)], "no tick is needed");
-    outbox.beat(1, Some(8));
+    outbox.beat(1, 8);
     be_present(10, 9);
     put();
     be_present(25, 9);
@@ -205,7 +205,7 @@ fn keyed_puts_are_marked_from_the_start_of_an_absence_until_shortly_after_it() {
     outbox.restart();
     assert_eq!(take_marks(), [Some(7), Some(7), Some(7), None]);
     outbox.lease.revoke();
-    outbox.beat(1, Some(10));
+    outbox.beat(1, 10);
     outbox.restart();
     assert_eq!(take_marks(), [Some(7), Some(7), Some(7), Some(9)]);
 }

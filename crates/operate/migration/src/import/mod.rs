@@ -118,7 +118,7 @@ impl Order<'_> {
         let control = Control::new(&is_stopped);
         let target = Target::find(Some(member), &control)?.ok_or(ImportError::NoAdministrator)?;
         if !self.is_json {
-            let new_ids = Report::new_ids(target.raises_ids()?);
+            let new_ids = Report::new_ids(true);
             writeln!(out, "{new_ids}\n{NO_RESTART}").map_err(ImportError::Print)?;
         }
         let (source, mut report) = (self.from.display().to_string(), Report::new("imported"));

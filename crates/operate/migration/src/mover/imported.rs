@@ -9,7 +9,7 @@ use beanpole_system::clock::{Clock, SystemClock};
 
 use super::error::MoveError;
 use super::source::Source;
-use crate::transfer::{Target, warn};
+use crate::transfer::Target;
 
 /// How far the source's clock may differ from that of this host, seconds.
 const SKEW_MAX: u64 = 60;
@@ -40,11 +40,7 @@ impl Imports {
         }
         let point = |[id, created]: &[u64; 2]| (*id, created / NANOS_PER_SECOND);
         let points = |sample: &Vec<u64>| sample.as_chunks().0.iter().map(point).collect();
-        let samples = target.imports()?.unwrap_or_else(|| {
-            warn("a member of 0.6.0 cannot tell this command whether the source's binlog was imported. If it was, its jobs arrive twice");
-            Vec::new()
-        });
-        let ranges: Vec<Vec<Point>> = samples.iter().map(points).collect();
+        let ranges: Vec<Vec<Point>> = target.imports()?.iter().map(points).collect();
         if ranges.is_empty() {
             return Ok(Self::default());
         }

@@ -98,8 +98,7 @@ impl Order<'_> {
             self.announce_at_least_once(out)?;
         }
         if !self.is_json {
-            let raises_ids = target.as_ref().map_or(Ok(false), Target::raises_ids)?;
-            writeln!(out, "{}", Report::new_ids(raises_ids))?;
+            writeln!(out, "{}", Report::new_ids(target.is_some()))?;
         }
         ends.from.warn_of_unknown_tubes(self.tubes)?;
         if self.is_dry_run {

@@ -10,7 +10,6 @@ use super::error::MoveError;
 use super::scan::{GAP_MAX, Scan, places};
 use super::server::Server;
 use beanpole_protocol::{Command, Reply, TubeName};
-use beanpole_system::stderr;
 
 /// The most bytes of bodies that are asked for at once.
 const BODIES_BYTES_MAX: u64 = 16 << 20;
@@ -48,14 +47,7 @@ impl SizeCheck {
         tubes: &[TubeName],
         jobs: u64,
     ) -> Result<Self, MoveError> {
-        // A member of 0.6.0 refuses `stats` without `look`.
-        let Some(target) = to.permitted_fields(&Command::Stats)? else {
-            stderr::print(
-                "warning: job sizes were not checked, because reading the target's size limit (-z) needs the \
-                 permission `look`\n",
-            );
-            return Ok(Self::default());
-        };
+        let target = to.fields(&Command::Stats)?;
         let [source_limit, limit] =
             [from.fields(&Command::Stats)?, target].map(|stats| stats.number("max-job-size"));
         if source_limit <= limit {

@@ -16,7 +16,6 @@ use beanpole_protocol::admin::{
     STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
     StagingRefusal, StagingReply, StagingRequest, TransferStatus, TubesPage, TubesRequest,
 };
-use beanpole_queue::Level;
 use beanpole_system::{random, task};
 
 /// A batch ends when its bodies have this many bytes.
@@ -91,18 +90,11 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Whether [`Self::raise_ids_above`] has an effect.
-    pub(crate) fn raises_ids(&self) -> Result<bool, TransferError> {
-        Ok(self.status()?.level >= Some(Level::RAISED_IDS.0))
-    }
-
     /// Keeps the target from issuing `id` or a lower one, so that an id which an application has saved names no other job.
     pub(crate) fn raise_ids_above(&self, id: u64) -> Result<(), TransferError> {
         if id > self.raised_above.get() {
             let above = id.min(RAISED_ID_MAX).next_multiple_of(ID_GAP);
-            if self.raises_ids()? {
-                self.ask(StagingRequest::RaiseIds { next: above + ID_GAP })?;
-            }
+            self.ask(StagingRequest::RaiseIds { next: above + ID_GAP })?;
             self.raised_above.set(above.max(id));
         }
         Ok(())
@@ -124,12 +116,13 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The samples of the last imports. `None` from a member of 0.6.0.
-    pub(crate) fn imports(&self) -> Result<Option<Vec<Vec<u64>>>, TransferError> {
-        Ok(match self.ask_patiently(&Request::Staging(StagingRequest::Imports))? {
-            Reply::Staging(StagingReply::Imports { samples }) => Some(samples),
-            _ => None,
-        })
+    /// The samples of the last imports.
+    pub(crate) fn imports(&self) -> Result<Vec<Vec<u64>>, TransferError> {
+        match self.ask_patiently(&Request::Staging(StagingRequest::Imports))? {
+            Reply::Staging(StagingReply::Imports { samples }) => Ok(samples),
+            Reply::Refused { reason, .. } => Err(TransferError::Refused(reason)),
+            _ => Err(TransferError::Refused(UNEXPECTED.to_owned())),
+        }
     }
 
     /// The transfers that have staged jobs.

@@ -139,11 +139,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     // A script has seen no page, so its request says everything.
     let is_from_page = fields.original().is_some();
     if is_from_page && !change.values.is_empty() {
-        let all = member.rules().await?;
-        match inheritance::inherits(&all) {
-            true => keep_unedited(&mut change, &all),
-            false => copy_shown(&mut change, &tube, &all)?,
-        }
+        keep_unedited(&mut change, &member.rules().await?);
     }
     if change.values.is_empty() {
         return match change.pattern == tube {
@@ -206,23 +202,6 @@ fn keep_unedited(change: &mut RulesChange, all: &[PatternRules]) {
             _ => {}
         }
     }
-}
-
-/// Before level 7, only one pattern applies to a tube, so a new one starts with a copy of the rules that the page showed.
-fn copy_shown(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Result<(), Failure> {
-    let exists = all.iter().any(|rules| rules.pattern == change.pattern);
-    let Some(inherited) = all.iter().find(|rules| !exists && rules.matches(tube)) else {
-        return Ok(());
-    };
-    inheritance::copy(change, inherited, all);
-    if change.values.values().all(String::is_empty) {
-        let pattern = &inherited.pattern;
-        return Err(Failure::Bad(format!(
-            "Cannot remove all rules: those for {pattern} would still apply. Keep at least one rule, or \
-             enter {pattern} in \"Apply to\"."
-        )));
-    }
-    Ok(())
 }
 
 /// Puts the server's reason beside the first edited field that it names.

@@ -24,7 +24,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use beanpole_declared::check_exemptions;
 use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
@@ -63,9 +62,10 @@ impl Delegate for Operator {
 
     fn level_obstacle(&self) -> Option<String> {
         let peers = self.peers.as_ref()?;
+        let level = self.member.read(|queue, _| queue.level());
         let Reply::Rules { rules } = self.rules(&Visible::All) else { return None };
         let stored = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
-        let lacking = check_exemptions(&peers.declaration(), &stored).err();
+        let lacking = peers.check_exemptions(level.0, &stored).err();
         // Another member may declare other rules, which this one cannot check.
         lacking.or_else(|| {
             let problem = peers.problems().into_iter().next()?;
@@ -264,10 +264,9 @@ impl Operator {
             Request::ChangeJobsBy { step, operator } => {
                 self.ask_for_change(Request::ChangeJobs(step), Some(operator)).await?
             }
-            Request::ChangeJobs(_) | Request::Put(_) | Request::Pause(_) => {
+            Request::ChangeJobs(_) | Request::Put(_) | Request::Pause(_) | Request::ChangeRules(_) => {
                 self.ask_for_change(request, None).await?
             }
-            Request::ChangeRules(change) => self.ask_for_rules(change).await?,
             Request::Staging(request) => self.staging(request).await?,
             other => self.member.administer(other).await,
         })

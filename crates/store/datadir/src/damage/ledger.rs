@@ -83,7 +83,7 @@ struct Record {
     incidents: Vec<u64>,
     /// The other members. The membership is in the checkpoints, which may be what is lost.
     peers: Option<Vec<(u64, String)>>,
-    /// Only 0.6.0 uses it.
+    /// Unused. It keeps the layout of the stored file, which 0.7.0 reads after a downgrade.
     old_last_needed: Option<DataFile>,
 }
 

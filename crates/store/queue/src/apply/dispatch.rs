@@ -204,9 +204,7 @@ impl Queue {
     fn reserved_with(&self, job: JobId, body: Option<Bytes>) -> Outcome {
         match body {
             Some(body) => Outcome::Reserved { job, body: Body::Here(body) },
-            None => {
-                Outcome::Unreadable { job, can_give_back: self.level >= Level::UNREADABLE_JOBS }
-            }
+            None => Outcome::Unreadable { job },
         }
     }
 

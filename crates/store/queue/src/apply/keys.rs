@@ -18,7 +18,6 @@ use beanpole_protocol::Reply;
 
 use super::commands::NewJob;
 use crate::ids::SessionId;
-use crate::level::Level;
 use crate::log::PutKey;
 use crate::state::digest;
 use crate::state::work::Work;
@@ -41,9 +40,9 @@ pub const KEY_WINDOW: Duration = Duration::from_mins(10);
 const FORGOTTEN_AT_ONCE: usize = 2;
 
 impl Queue {
-    /// The sequence number of the next key, for [`PutKey::since`]. `None` while the level does not allow that field.
-    pub fn next_key(&self) -> Option<u64> {
-        (self.level >= Level::LATE_PUTS).then_some(self.next.key)
+    /// The sequence number of the next key, for [`PutKey::since`].
+    pub fn next_key(&self) -> u64 {
+        self.next.key
     }
 
     /// Applies a put with a key: creates a job, or returns the id of the one that the key created

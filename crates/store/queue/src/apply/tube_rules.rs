@@ -57,10 +57,7 @@ impl Queue {
         self.rule_book.rules()
     }
 
-    /// Whether a tube gets rules from all patterns that match it, and not only from the most specific one.
-    pub fn inherits_rules(&self) -> bool {
-        self.rule_book.inherits()
-    }
+
 
     /// The most specific pattern that matches a tube.
     pub fn pattern_of(&self, tube: &TubeName) -> Option<&TubePattern> {

@@ -17,6 +17,7 @@
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
 //! | 6 | the rules `overrun` and `share`; `EndOverruns` |
 //! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `GiveBack`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs; `PauseNew` and `RaiseIds`; no rule applies to the trash; a burial records its time and its worker |
+//! | 8 | members forward no twin requests |
 
 use serde::{Deserialize, Serialize};
 
@@ -29,32 +30,35 @@ impl Level {
     pub const FIRST: Self = Self(1);
 
     /// The level of the last release, and the lowest at which this version serves.
-    pub const FLOOR: Self = Self(6);
+    pub const FLOOR: Self = Self(7);
 
     /// The greatest that this version knows.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
+
+    /// Members forward operators' requests with all their fields, instead of as the twin requests that 0.7.0 needs.
+    pub const REQUEST_FIELDS: Self = Self(8);
 
     /// Silence takes no job before its TTR, and an operator can.
-    pub const HOLDING_RULE: Self = Self(7);
+    pub(crate) const HOLDING_RULE: Self = Self(7);
 
     /// Each rule comes from the most specific pattern that sets it, and some rules imply `overrun`. None applies
     /// to the trash.
-    pub const INHERITED_RULES: Self = Self(7);
+    pub(crate) const INHERITED_RULES: Self = Self(7);
 
     /// A keyed put that has waited at an absent member is refused if its key may be forgotten.
-    pub const LATE_PUTS: Self = Self(7);
+    pub(crate) const LATE_PUTS: Self = Self(7);
 
     /// A pool shares its workers' time, unless it has `share=deliveries`.
-    pub const TIME_SHARES: Self = Self(7);
+    pub(crate) const TIME_SHARES: Self = Self(7);
 
     /// A pause of a pattern also covers the tubes that are created during it.
-    pub const PATTERN_PAUSES: Self = Self(7);
+    pub(crate) const PATTERN_PAUSES: Self = Self(7);
 
     /// The answer to a heartbeat carries the follower's ping.
     pub const CARRIED_PINGS: Self = Self(7);
 
     /// A transfer raises the next job id above those of its source.
-    pub const RAISED_IDS: Self = Self(7);
+    pub(crate) const RAISED_IDS: Self = Self(7);
 
     /// A job that a worker or an operator buries records when, and by which worker.
     pub(crate) const BURIAL_RECORDS: Self = Self(7);

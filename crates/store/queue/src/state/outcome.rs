@@ -27,8 +27,6 @@ pub enum Outcome {
     Unreadable {
         /// The job.
         job: JobId,
-        /// Whether the level has [`GiveBack`](crate::Action::GiveBack).
-        can_give_back: bool,
     },
     /// The session is blocked (see [`Turn`]): its turn is one higher now, and the reply
     /// follows.

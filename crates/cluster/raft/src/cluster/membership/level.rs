@@ -454,14 +454,14 @@ mod tests {
     #[test]
     fn a_version_knows_the_levels_of_those_before_it() {
         let levels = [
-            ("0.5.9", 1),
-            ("0.6.0", 6),
-            ("0.6.1", 6),
+            ("0.6.9", 1),
             ("0.7.0", 7),
-            ("0.10.0", 7),
-            ("1.0.0", 7),
-            ("0.6.0-rc1", 1),
-            ("0.6", 1),
+            ("0.7.1", 7),
+            ("0.8.0", 8),
+            ("0.10.0", 8),
+            ("1.0.0", 8),
+            ("0.7.0-rc1", 1),
+            ("0.7", 1),
             ("", 1),
             ("?", 1),
         ];
@@ -475,10 +475,10 @@ mod tests {
         assert_eq!(known_by(env!("CARGO_PKG_VERSION")), Level::NEWEST);
     }
 
-    /// The next level is 7.
+    /// The next level is 8.
     fn decide(marked: u32, window: Duration, others: &[(u64, Option<&str>)]) -> Decision {
         let others = others.iter().map(|(id, version)| (*id, version.map(str::to_owned))).collect();
-        Facts { next: Level(7), marked: Level(marked), window, others }.decide()
+        Facts { next: Level(8), marked: Level(marked), window, others }.decide()
     }
 
     fn held_back(members: &[(u64, Option<&str>)]) -> Decision {
@@ -491,17 +491,17 @@ mod tests {
 
     #[test]
     fn level_rises_when_every_other_member_knows_the_next_one() {
-        let (new, old, away) = (Some("0.7.0"), Some("0.6.0"), None);
+        let (new, old, away) = (Some("0.8.0"), Some("0.7.0"), None);
         let table: [(&[_], Decision); 6] = [
             (&[(2, new), (3, new)], Decision::Raise),
-            (&[(2, Some("0.8.1")), (3, new)], Decision::Raise),
+            (&[(2, Some("0.9.1")), (3, new)], Decision::Raise),
             (&[(2, new), (3, old)], held_back(&[(3, old)])),
             (&[(2, new), (3, away)], held_back(&[(3, away)])),
             (&[(2, old), (3, away)], held_back(&[(2, old), (3, away)])),
             (&[(2, new)], Decision::Raise),
         ];
         for (others, decision) in table {
-            for (marked, window) in [(6, Duration::ZERO), (7, HOUR)] {
+            for (marked, window) in [(7, Duration::ZERO), (8, HOUR)] {
                 assert_eq!(decide(marked, window, others), decision, "{others:?}");
             }
         }
@@ -509,20 +509,20 @@ mod tests {
 
     #[test]
     fn level_waits_for_the_downgrade_window_unless_the_directory_is_marked() {
-        for others in [&[][..], &[(2, Some("0.7.0"))]] {
-            assert_eq!(decide(6, HOUR, others), Decision::Wait(HOUR));
-            assert_eq!(decide(6, Duration::ZERO, others), Decision::Raise);
-            assert_eq!(decide(7, HOUR, others), Decision::Raise);
+        for others in [&[][..], &[(2, Some("0.8.0"))]] {
+            assert_eq!(decide(7, HOUR, others), Decision::Wait(HOUR));
+            assert_eq!(decide(7, Duration::ZERO, others), Decision::Raise);
+            assert_eq!(decide(8, HOUR, others), Decision::Raise);
         }
     }
 
     #[test]
     fn the_error_for_an_old_version_says_what_to_do() {
-        let check = |version| TooOld::check(|| "member 3".to_owned(), version, Level(6));
-        assert_eq!(check("0.6.0"), Ok(()));
+        let check = |version| TooOld::check(|| "member 3".to_owned(), version, Level(7));
+        assert_eq!(check("0.7.0"), Ok(()));
         assert_eq!(
-            check("0.5.0").expect_err("it is too old").to_string(),
-            "member 3 runs beanpole 0.5.0, which does not support the cluster's level 6: upgrade \
+            check("0.6.0").expect_err("it is too old").to_string(),
+            "member 3 runs beanpole 0.6.0, which does not support the cluster's level 7: upgrade \
              it to the version of the other members"
         );
     }

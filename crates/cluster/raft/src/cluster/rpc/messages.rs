@@ -296,7 +296,7 @@ pub(in crate::cluster) enum RepairRequest {
     Return,
     /// This entry is committed. Asks a member that has no leader to apply its log up to there, so that it can lend a checkpoint.
     Replay(EntryId),
-    /// Asks for a piece of a job's body, as of this entry or later. 0.6.0 refuses it.
+    /// Asks for a piece of a job's body, as of this entry or later.
     Body { job: u64, offset: u64, index_min: u64 },
 }
 

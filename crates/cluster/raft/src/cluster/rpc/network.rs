@@ -144,6 +144,7 @@ impl MemberClient {
         option: &RPCOption,
     ) -> Rpc<AppendResult<TypeConfig>> {
         let read = |appended: &[u8]| messages::read_appended(appended).map_err(failed);
+        // A leader that was upgraded too early must reach the older members, so that it can hand over to one.
         if self.network.cluster().is_none_or(|it| it.level() < Level::CARRIED_PINGS) {
             return read(&self.call(kind::APPEND, append, option).await?.body);
         }

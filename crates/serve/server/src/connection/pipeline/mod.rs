@@ -414,8 +414,8 @@ impl Pipeline {
         match outcome {
             Outcome::Waiting => return self.wait_begins().into_iter().collect(),
             Outcome::Deferred => self.deferred(),
-            Outcome::Unreadable { job, can_give_back } => {
-                return self.pass_over(job, can_give_back, local);
+            Outcome::Unreadable { job } => {
+                return self.pass_over(job, local);
             }
             Outcome::Reply(Reply::Inserted(id)) => {
                 self.has_put = true;

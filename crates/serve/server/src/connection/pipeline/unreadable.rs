@@ -5,7 +5,6 @@ use beanpole_queue::{Action, JobId, Op, Wait};
 
 use super::pending::{Pending, Stage};
 use super::{Flow, Pipeline};
-use crate::connection::wire::Wire;
 use crate::context::LocalCounters;
 
 impl Pipeline {
@@ -13,7 +12,6 @@ impl Pipeline {
     pub(super) fn pass_over(
         &mut self,
         job: JobId,
-        can_give_back: bool,
         local: &LocalCounters,
     ) -> Vec<Op> {
         let place = self.in_front().count();
@@ -22,10 +20,8 @@ impl Pipeline {
         };
         // Ops behind one that has waited come back as deferred. Any other that was submitted would overtake the repetition.
         let is_last = op.stage == Stage::Waiting || self.counts.sent == 1;
-        // A leased session applies each number once, unless the job is given back.
-        let may_repeat = !self.has_ended && (can_give_back || self.wire == Wire::Plain);
         let is_by_id = op.name == CommandName::ReserveJob;
-        let is_repeated = !is_by_id && is_last && may_repeat && op.action.is_some();
+        let is_repeated = !is_by_id && is_last && !self.has_ended && op.action.is_some();
         if is_repeated {
             // The job returns every few seconds, so a timeout that began again each time would never end.
             if let (Stage::Waiting, Some(Action::Reserve { wait: wait @ Wait::Seconds(_), .. })) =
@@ -39,7 +35,7 @@ impl Pipeline {
             self.answered(&if is_by_id { Reply::InternalError } else { Reply::TimedOut }, local);
         }
         let give_back = self.sign_plain(Action::GiveBack { job, is_repeated });
-        let give_back = (can_give_back && !self.has_ended).then_some(give_back);
+        let give_back = (!self.has_ended).then_some(give_back);
         give_back.into_iter().chain(self.send_deferred()).collect()
     }
 }
@@ -51,16 +47,17 @@ mod tests {
     use beanpole_queue::{ConnectionNumber, Outcome};
 
     use super::*;
+    use crate::connection::wire::Wire;
 
     /// What is submitted and answered after the first of `commands` has got an unreadable job.
-    fn after(commands: &[Command], wire: Wire, has_waited: bool, can_give_back: bool) -> String {
+    fn after(commands: &[Command], wire: Wire, has_waited: bool) -> String {
         let (mut pipeline, local) = (Pipeline::new(ConnectionNumber(1)), LocalCounters::new());
         pipeline.wire = wire;
         for command in commands {
             let action = command.clone().try_into().expect("it is a change");
             pipeline.op(command.name(), action, None, false).expect("it goes at once");
         }
-        let mut outcomes = vec![Outcome::Unreadable { job: JobId(7), can_give_back }];
+        let mut outcomes = vec![Outcome::Unreadable { job: JobId(7) }];
         if has_waited {
             outcomes.insert(0, Outcome::Waiting);
             outcomes.extend(commands[1..].iter().map(|_| Outcome::Deferred));
@@ -82,18 +79,16 @@ mod tests {
     fn a_reserve_is_repeated_unless_it_would_be_overtaken() {
         use Command::{Delete, Reserve, ReserveJob};
         let (plain, channel) = (Wire::Plain, Wire::of_channel(ChannelNumber(1)));
-        let cases: [(&[Command], _, _, _, _); 8] = [
-            (&[Reserve], plain, false, true, "back-repeated reserve = -"),
-            (&[Reserve], channel, false, true, "back-repeated reserve = -"),
-            (&[Reserve], channel, true, true, "back-repeated reserve = -"),
-            (&[Reserve, Delete(1)], plain, true, true, "back-repeated reserve delete = -"),
-            (&[Reserve, Delete(1)], plain, false, true, "back = TIMED_OUT"),
-            (&[ReserveJob(7)], plain, false, true, "back = INTERNAL_ERROR"),
-            (&[Reserve], plain, false, false, "reserve = -"),
-            (&[Reserve], channel, false, false, " = TIMED_OUT"),
+        let cases: [(&[Command], _, _, _); 6] = [
+            (&[Reserve], plain, false, "back-repeated reserve = -"),
+            (&[Reserve], channel, false, "back-repeated reserve = -"),
+            (&[Reserve], channel, true, "back-repeated reserve = -"),
+            (&[Reserve, Delete(1)], plain, true, "back-repeated reserve delete = -"),
+            (&[Reserve, Delete(1)], plain, false, "back = TIMED_OUT"),
+            (&[ReserveJob(7)], plain, false, "back = INTERNAL_ERROR"),
         ];
-        for (commands, wire, has_waited, can_give_back, expected) in cases {
-            assert_eq!(after(commands, wire, has_waited, can_give_back), expected, "{commands:?}");
+        for (commands, wire, has_waited, expected) in cases {
+            assert_eq!(after(commands, wire, has_waited), expected, "{commands:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::operator::tube_row::Listing;
 use crate::operator::visible::Visible;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{PauseRequest, Reply};
-use beanpole_queue::{Level, OperatorAction, PAUSED_PATTERNS_MAX};
+use beanpole_queue::{OperatorAction, PAUSED_PATTERNS_MAX};
 use beanpole_raft::Refusal;
 
 impl Operator {
@@ -50,10 +50,7 @@ impl Operator {
             _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
         };
         let note = match (seconds > 0, pattern.name().is_some()) {
-            (true, false) if covers_new => format!(", and so is each new tube that matches {pattern}"),
-            (true, false) => ". Until the upgrade is finished, a pattern covers only the tubes that exist now, and an \
-                empty tube may not exist: pause each tube or pool that must stop by its name"
-                .to_owned(),
+            (true, false) => format!(", and so is each new tube that matches {pattern}"),
             (true, true) if is_unknown => format!(
                 ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
             ),
@@ -66,14 +63,12 @@ impl Operator {
         Ok(Reply::Done { text: text + &note + &warning.unwrap_or_default() })
     }
 
-    /// Extends a request to the tubes that do not exist yet. Returns false if the level does not allow that, or it would
-    /// change nothing.
+    /// Extends a request to the tubes that do not exist yet. Returns false if that would change nothing.
     async fn pause_new_tubes(&self, pattern: &TubePattern, seconds: u32) -> Result<bool, Refusal> {
         let is_needed = self.member.read(|queue, _| {
             let mut paused = queue.pattern_pauses().patterns(queue.now());
             let pauses_pattern = seconds > 0 && pattern.name().is_none();
-            queue.level() >= Level::PATTERN_PAUSES
-                && (pauses_pattern || paused.any(|it| it.overlaps(pattern)))
+            pauses_pattern || paused.any(|it| it.overlaps(pattern))
         });
         let action = OperatorAction::PauseNew { pattern: pattern.clone(), seconds };
         if is_needed && self.member.operate(None, action, None).await?.lacks_room {

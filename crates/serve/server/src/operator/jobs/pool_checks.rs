@@ -42,14 +42,12 @@ pub(in crate::operator) enum PoolError {
 struct Book<'a> {
     /// Highest precedence first.
     all: Vec<(&'a TubePattern, &'a TubeRules)>,
-    inherits: bool,
 }
 
 pub(in crate::operator) fn check<'a>(
     all: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
-    inherits: bool,
 ) -> Result<(), PoolError> {
-    let mut book = Book { all: all.collect(), inherits };
+    let mut book = Book { all: all.collect() };
     book.all.sort_by_cached_key(|(pattern, _)| pattern.precedence());
     for &(pattern, rules) in &book.all {
         if let Some(pool) = rules.pool() {
@@ -117,6 +115,6 @@ impl Book<'_> {
 
     fn effective(&self, tubes: &str) -> Vec<EffectiveRule<'_>> {
         let matching = self.all.iter().copied().filter(|(pattern, _)| pattern.matches(tubes));
-        effective_rules(matching, self.all.iter().copied(), self.inherits)
+        effective_rules(matching, self.all.iter().copied(), true)
     }
 }

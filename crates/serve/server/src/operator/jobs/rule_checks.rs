@@ -56,7 +56,6 @@ pub(in crate::operator) enum RulesError {
 /// The rules as an answer.
 pub(in crate::operator) fn told<'a>(
     rules: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
-    inherits: bool,
 ) -> Reply {
     let values = |rules: &TubeRules| {
         rules.iter().map(|rule| (rule.key().to_owned(), rule.value())).collect()
@@ -64,7 +63,7 @@ pub(in crate::operator) fn told<'a>(
     let of_pattern = |(pattern, rules): (&TubePattern, &TubeRules)| PatternRules {
         pattern: pattern.to_string(),
         values: values(rules),
-        inherits,
+        inherits: true,
     };
     Reply::Rules { rules: rules.map(of_pattern).collect() }
 }
@@ -100,9 +99,8 @@ pub(in crate::operator) fn changed(
     }
     pool_checks::check(
         others().chain([(&pattern, &rules)]).filter(|(_, rules)| !rules.is_empty()),
-        queue.inherits_rules(),
     )?;
-    let reply = told(others().chain([(&pattern, &rules)]), queue.inherits_rules());
+    let reply = told(others().chain([(&pattern, &rules)]));
     let length = beanpole_json::encode_reply(&reply).map_or(usize::MAX, |json| json.len() + 1);
     if length as u64 > MESSAGE_BYTES_MAX {
         return Err(RulesError::TooLong);

@@ -9,9 +9,8 @@ use super::rule_checks::{changed, rules_of, told};
 use crate::operator::state::{Operator, SLICE_PAUSE};
 use crate::operator::visible::Visible;
 use beanpole_coordination::schedule::{Schedule, minute_of};
-use beanpole_protocol::TubeRule;
-use beanpole_protocol::admin::{Reply, Request, RulesChange, TRASH_PREFIX};
-use beanpole_queue::{Level, Part, Queue};
+use beanpole_protocol::admin::{Reply, RulesChange, TRASH_PREFIX};
+use beanpole_queue::{Part, Queue};
 use beanpole_raft::{Refusal, until};
 
 /// How long new rules may take to reach all tubes. Twice this fits into the time limit of a request.
@@ -22,7 +21,7 @@ impl Operator {
     pub(in crate::operator) fn rules(&self, visible: &Visible) -> Reply {
         self.member.read(|queue, _| {
             let shown = queue.rules().filter(|(pattern, _)| visible.has_rules_of(pattern));
-            told(shown, queue.inherits_rules())
+            told(shown)
         })
     }
 
@@ -43,24 +42,12 @@ impl Operator {
         Reply::Schedules { schedules }
     }
 
-    /// Passes a change on to the leader, unless that may be too old for it: an older one reads `off` as a tube's name.
-    pub(in crate::operator) async fn ask_for_rules(
-        &self,
-        change: RulesChange,
-    ) -> Result<Reply, Refusal> {
-        let rules = change.values.iter().filter_map(|(key, value)| TubeRule::read(key, value).ok());
-        let level = rules.map(|rule| Level(rule.level())).fold(Level::FIRST, Level::max);
-        self.member.require_members(level).await?;
-        self.ask_for_change(Request::ChangeRules(change), None).await
-    }
-
     /// Changes the rules of a pattern, as the leader, and waits until that is applied.
     pub(in crate::operator) async fn change_rules(
         &self,
         change: &RulesChange,
     ) -> Result<Reply, Refusal> {
-        let inherits = self.member.read(|queue, _| queue.inherits_rules());
-        if self.peers.as_ref().is_some_and(|it| it.declaration().contradicts(change, inherits)) {
+        if self.peers.as_ref().is_some_and(|it| it.declaration().contradicts(change)) {
             let why = format!(
                 "the rules of {} are declared: change them in the declaration",
                 change.pattern

@@ -26,7 +26,7 @@ use crate::context::{CHANNEL_BYTES, Client, Contact, ListPass, ReadContext, Serv
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Level, Numbered, Op, Outcome,
+    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome,
     Queue, TokenHash, Turn,
 };
 use beanpole_raft::ReadId;
@@ -454,9 +454,7 @@ impl TrunkState {
     /// Detaches all sessions from a trunk that has ended, so that the client can resume them at another member. If the
     /// client's side has closed it without notice, the client's process has ended, and its workers can finish no job.
     pub(super) fn leave(&mut self, is_closed_by_client: bool) {
-        let is_gone = is_closed_by_client
-            && !self.is_given_up
-            && self.server.try_read_local(|it| Some(it.level())) >= Some(Level::HOLDING_RULE);
+        let is_gone = is_closed_by_client && !self.is_given_up;
         let channels =
             Vec::from_iter(self.channels.values().map(|it| (it.number, it.has_unset_lease)));
         for (number, has_unset_lease) in channels {
