@@ -2,11 +2,19 @@
 
 use std::time::Duration;
 
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+
 /// The longest duration text, bytes.
 const TEXT_BYTES_MAX: usize = 100;
 
 /// The units of [`format_seconds`], largest first. Every release can parse these.
 const UNITS: [(&str, u32); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
+
+/// A calendar has no fixed month or year, so these are the averages: 30.44 and 365.25 days.
+const MONTH: SignedDuration = SignedDuration::from_secs(2_630_016);
+const YEAR: SignedDuration = SignedDuration::from_secs(31_557_600);
+
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// Why a duration is invalid. The caller adds the name of the value and what was typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,36 +62,63 @@ pub fn format_seconds(seconds: u32) -> String {
 /// Returns the duration as a multiple of `unit`.
 fn parse(text: &str, unit_name: &'static str, unit: Duration) -> Result<u64, DurationError> {
     let text = text.trim();
-    check_terms(text)?;
-    let duration = match text.parse::<u32>() {
-        Ok(number) => unit * number,
-        Err(_) => humantime::parse_duration(&text.to_ascii_lowercase())
-            .map_err(|_| DurationError::Syntax)?,
-    };
-    if duration.as_secs() > u32::MAX.into() {
-        return Err(DurationError::TooLong);
-    }
-    if !duration.as_nanos().is_multiple_of(unit.as_nanos()) {
-        return Err(DurationError::Fraction(unit_name));
-    }
-    Ok(u64::try_from(duration.as_nanos() / unit.as_nanos()).expect("it is below the maximum"))
-}
-
-/// Rejects what humantime would misread: it takes `10 20s` for 1020 s, and panics on a sum near
-/// `u64::MAX` seconds.
-fn check_terms(text: &str) -> Result<(), DurationError> {
-    if text.len() > TEXT_BYTES_MAX || !text.starts_with(|char: char| char.is_ascii_digit()) {
+    if text.is_empty() || text.len() > TEXT_BYTES_MAX {
         return Err(DurationError::Syntax);
     }
     if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
         return Err(DurationError::Ambiguous);
     }
-    for number in text.split(char::is_alphabetic).map(str::trim).filter(|part| !part.is_empty()) {
-        if number.parse::<f64>().map_err(|_| DurationError::Syntax)? > u32::MAX.into() {
-            return Err(DurationError::TooLong);
+    let nanos = match text.bytes().all(|byte| byte.is_ascii_digit()) {
+        true => {
+            unit.as_nanos() * u128::from(text.parse::<u32>().map_err(|_| DurationError::TooLong)?)
         }
+        false => sum_of_terms(&text.to_ascii_lowercase())?,
+    };
+    if nanos / NANOS_PER_SECOND > u32::MAX.into() {
+        return Err(DurationError::TooLong);
     }
-    Ok(())
+    if !nanos.is_multiple_of(unit.as_nanos()) {
+        return Err(DurationError::Fraction(unit_name));
+    }
+    Ok(u64::try_from(nanos / unit.as_nanos()).expect("it is below the maximum"))
+}
+
+/// Adds up numbers with units, nanoseconds. jiff reads each by itself, because it would refuse `30m 1h` and `1.5d`.
+fn sum_of_terms(mut text: &str) -> Result<u128, DurationError> {
+    let mut nanos = 0;
+    while !text.is_empty() {
+        let (number, rest) =
+            text.split_at(text.find(char::is_alphabetic).ok_or(DurationError::Syntax)?);
+        let (unit, rest) =
+            rest.split_at(rest.find(|char: char| !char.is_alphabetic()).unwrap_or(rest.len()));
+        nanos += billionths(number.trim())? * nanos_of_unit(unit)? / NANOS_PER_SECOND;
+        text = rest;
+    }
+    Ok(nanos)
+}
+
+/// Reads a decimal number exactly.
+fn billionths(number: &str) -> Result<u128, DurationError> {
+    let is_decimal = number.chars().all(|char| char.is_ascii_digit() || char == '.');
+    let size = number.parse::<f64>().ok().filter(|_| is_decimal).ok_or(DurationError::Syntax)?;
+    if size > u32::MAX.into() {
+        return Err(DurationError::TooLong);
+    }
+    let seconds: SignedDuration =
+        format!("{number}s").parse().map_err(|_| DurationError::Syntax)?;
+    Ok(seconds.as_nanos().unsigned_abs())
+}
+
+fn nanos_of_unit(unit: &str) -> Result<u128, DurationError> {
+    let one: Span = format!("1{unit}").parse().map_err(|_| DurationError::Syntax)?;
+    let length = match (one.get_years(), one.get_months()) {
+        (1, _) => YEAR,
+        (_, 1) => MONTH,
+        _ => {
+            one.to_duration(SpanRelativeTo::days_are_24_hours()).expect("it has no months or years")
+        }
+    };
+    Ok(length.as_nanos().unsigned_abs())
 }
 
 #[cfg(test)]
@@ -97,7 +132,10 @@ mod tests {
             (0, &["0", "0s", "0 s"][..]),
             (90, &["90", " 090 ", "90S", "90\ts", "1m 30s", "1.5m", "90000ms"]),
             (600, &["10m", "10 min", "10MIN", "10 Minutes"]),
-            (5400, &["1h30m", "1.5h", "1 h 30 min", "1H30m"]),
+            (5400, &["1h30m", "1.5h", "1 h 30 min", "1H30m", "30m 1h", "45m45m"]),
+            (129_600, &["1.5d", "1.50 days"]),
+            (2_630_016, &["1month", "1 MONTHS"]),
+            (31_557_600, &["1y", "1 year", "365.25d"]),
             (604_800, &["1w", "7D", "6 d 24 h", "7 days"]),
             (u32::MAX, &["4294967295", "4294967295s"]),
         ] {
@@ -111,6 +149,7 @@ mod tests {
         for (error, texts) in [
             (Ambiguous, &["1M", "1 M", "1H30M", "1M2d"][..]),
             (Syntax, &["", "h", "+1", "-1s", "1h30", "10 20s", "1,5h", "1.5", "1e3s", "1x"]),
+            (Syntax, &["1h -5m", "1h ago", "1h, 5m", ".5h", "1.h", "01:30:00", "PT1H"]),
             (Fraction("seconds"), &["500ms", "1.5s"]),
             (TooLong, &["4294967296", "49711d", "18446744073709551615s 1000ms"]),
         ] {

@@ -57,10 +57,7 @@ pub(super) enum UsageError {
 
 /// Shortens clap's error to three lines: what is wrong, with clap's tip, then the usage, and where the help is.
 pub(super) fn of_command(error: &clap::Error) -> String {
-    let text = error
-        .to_string()
-        .replace("invalid digit found in string", "expected a whole number")
-        .replace("number would be zero for non-zero type", "expected at least 1");
+    let text = error.to_string();
     let is_cause =
         |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more information");
     let cause = match text.strip_prefix("error: ") {

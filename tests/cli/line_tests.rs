@@ -50,7 +50,7 @@ fn a_usage_error_has_at_most_three_lines() {
         ("clustr status", "Did you mean `beanpole cluster`?"),
         ("list", "`beanpole tube list` or `beanpole token list`"),
         ("cluster remove queue-3", "the column ID of `beanpole cluster status`"),
-        ("tube job x", "expected a whole number"),
+        ("tube job x", "invalid digit found in string"),
         ("cluster", "a command is required"),
         ("tube lost", "'list'"),
         ("tube move", "--to <TUBE>"),

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use toml::de::{DeString, DeTable, DeValue};
-use toml::{Spanned, Table, Value};
+use toml::{Spanned, Value};
 
 use super::error::ConfigError;
 use super::key::Key;
 use super::layer::{Layer, Source};
 use super::settings::{CLUSTER, keys};
-use super::value::{Kind, read_value};
+use super::value::read_value;
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{NotText, decode};
 
@@ -105,15 +105,11 @@ fn unknown_key(table: Option<&str>, name: &str) -> String {
     format!("unknown key {name} {}; {advice}", place(table))
 }
 
-/// The error for text that is not TOML, with the corrected line if possible.
+/// The error for text that is not TOML.
 fn syntax_fault(text: &str, error: &toml::de::Error) -> Fault {
     let line = line_at(text, error.span().map_or(0, |span| span.start));
     let shown = line_shown(text, line);
-    let is_alone = shown.parse::<Table>().is_err();
-    let why = match corrected(&shown).filter(|_| is_alone) {
-        Some(better) => format!("cannot parse {shown:?}; write {better}"),
-        None => format!("cannot parse {shown:?}: {}", error.message().replace('\n', ", ")),
-    };
+    let why = format!("cannot parse {shown:?}: {}", error.message().replace('\n', ", "));
     (line, why + &pasted_character(text, line).unwrap_or_default())
 }
 
@@ -137,20 +133,6 @@ pub(super) fn pasted_character(text: &str, line: usize) -> Option<String> {
         };
         Some(format!(" (column {column} has {what}: {fix})"))
     })
-}
-
-/// The line as valid TOML, if its value has a meaning. In most cases only quotes are missing.
-fn corrected(line: &str) -> Option<String> {
-    let (name, typed) = line.split_once('=')?;
-    let name = name.trim();
-    let is_named = |key: &Key| key.alias() == name || key.name.rsplit('.').next() == Some(name);
-    let kind = keys().find(is_named)?.kind;
-    let typed = typed.split(" #").next().unwrap_or_default().trim();
-    let typed = typed.trim_matches(['"', '\'', '“', '”', '„', '‘', '’']);
-    let value = read_value(kind, typed).ok()?;
-    let is_plain = !matches!(kind, Kind::Size | Kind::Millis) || typed.parse::<u64>().is_ok();
-    let value = if is_plain { value } else { Value::String(typed.to_owned()) };
-    Some(format!("{name} = {value}"))
 }
 
 /// The text of a file.
@@ -216,11 +198,11 @@ mod tests {
     #[test]
     fn errors_name_the_line_the_key_and_the_cause() {
         let cases: [(&[u8], usize, &str); 21] = [
-            (b"\nmemory = 256M", 2, "write memory = \"256M\""),
-            (b"listen = 127.0.0.1 # all", 1, "write listen = \"127.0.0.1\""),
-            (b"data_dir = /srv/q", 1, "write data_dir = \"/srv/q\""),
-            (b"must_exist = True", 1, "write must_exist = true"),
-            ("listen = “::1”".as_bytes(), 1, "write listen = \"::1\""),
+            (b"\nmemory = 256M", 2, "cannot parse \"memory = 256M\": string values must be quoted"),
+            (b"listen = 127.0.0.1 # all", 1, "cannot parse \"listen = 127.0.0.1 # all\": "),
+            (b"data_dir = /srv/q", 1, "string values must be quoted"),
+            (b"must_exist = True", 1, "expected `true`"),
+            ("listen = “::1”".as_bytes(), 1, "column 10 has a typographic quote"),
             (b"port = 1\nport=2 # x", 2, "duplicate key"),
             (b"port: 1", 1, "cannot parse \"port: 1\": "),
             (b"port = 1\n# f\xFCr", 2, "is not UTF-8: save the file as UTF-8"),
