@@ -11,6 +11,7 @@ mod kinds;
 mod metrics;
 mod problems;
 mod properties;
+mod refusal;
 mod request_table;
 mod rotation;
 mod series;
@@ -48,6 +49,7 @@ pub use self::kinds::{AdviceKind, ProblemKind};
 pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
 pub use self::problems::{Agents, Findings, Problem};
 pub use self::properties::{Barrier, Permission, Properties};
+pub use self::refusal::RefusalKind;
 pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
 };
@@ -92,7 +94,11 @@ pub const REPEATED_MAX: u32 = 1000;
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Request {
     /// Begin a new cluster of one, at a process that waits.
-    Init,
+    Init {
+        /// The member addresses that will be added, HOST:PORT. A process without a cluster must wait at each.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        addresses: Vec<String>,
+    },
     /// Tell how the cluster is.
     Status,
     /// Take in the process that waits behind a member address: as learner first, then as voter.
@@ -161,11 +167,6 @@ pub enum Request {
     ChangeRules(RulesChange),
     /// Manage tokens, invitations and certificates.
     Access(AccessRequest),
-    /// Like [`Self::Init`], but only if a process without a cluster waits at each address.
-    InitWith {
-        /// The member addresses that will be added, HOST:PORT.
-        addresses: Vec<String>,
-    },
     /// Count the failed jobs.
     Failed(FailedSelection),
     /// List the schedules with their last and next runs.
@@ -184,16 +185,6 @@ pub enum Request {
     Metrics(MetricsRequest),
     /// Replace the CA and the shared secret.
     Rotation(RotationRequest),
-    /// Like [`Self::Tubes`], with a view of the pools.
-    PooledTubes {
-        /// The tubes.
-        request: TubesRequest,
-        /// How pools are listed.
-        view: PoolView,
-    },
-    /// Like [`Self::Jobs`], but regardless of `sort`, the latest failure comes first. A job without a failure record
-    /// counts from its put. The request is refused if sorting takes more than 1.5 s.
-    NewestJobs(JobsRequest),
     /// Bring in jobs from another server.
     Staging(StagingRequest),
     /// Check or complete the setup of the cluster.
@@ -209,13 +200,6 @@ pub enum Request {
     Clients {
         /// The last client of the previous page.
         after: Option<ClientKey>,
-    },
-    /// Like [`Self::ChangeJobs`], and the records of deleted jobs name the operator.
-    ChangeJobsBy {
-        /// The change.
-        step: JobChangeRequest,
-        /// The name. A member replaces it with that of a remote caller's token.
-        operator: String,
     },
     /// One member asks another for what only that one may know.
     Share(ShareRequest),
@@ -419,13 +403,26 @@ pub enum Reply {
         /// It is under way and needs more time: ask the same again to wait on.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_under_way: bool,
+        /// Why, for programs. Only `beanpole-json` sends it, so it is no part of what `--json` prints.
+        #[serde(skip)]
+        kind: RefusalKind,
     },
 }
 
 impl Reply {
     /// Something was not done, for good.
     pub fn refused(reason: impl Into<String>) -> Self {
-        Self::Refused { reason: reason.into(), is_under_way: false }
+        Self::refused_as(RefusalKind::Other, reason)
+    }
+
+    /// A refusal on which the caller can act.
+    pub fn refused_as(kind: RefusalKind, reason: impl Into<String>) -> Self {
+        Self::Refused { reason: reason.into(), is_under_way: false, kind }
+    }
+
+    /// `None` unless this is a refusal.
+    pub fn refusal_kind(&self) -> Option<RefusalKind> {
+        if let Self::Refused { kind, .. } = self { Some(*kind) } else { None }
     }
 }
 

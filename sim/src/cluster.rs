@@ -149,7 +149,7 @@ impl Cluster {
         cluster.spawn(0);
         if cluster.setup.members > 1 && !cluster.setup.is_at_level_6 {
             cluster.until_waiting(0).await?;
-            cluster.order(0, Request::Init).await?;
+            cluster.order(0, Request::Init { addresses: Vec::new() }).await?;
         }
         cluster.until_serving(0).await?;
         for member in 1..voters {

@@ -34,7 +34,7 @@ impl Administrator for Mock {
             Request::Confirm => Reply::Confirmation { is_current: true },
             Request::ClientAddress => Reply::ClientAddress { address: "unix:unused".to_owned() },
             Request::Stats { .. } => Reply::Stats { server: String::new(), tubes: Vec::new() },
-            Request::Tubes(_) | Request::PooledTubes { .. } => Reply::Tubes(Default::default()),
+            Request::Tubes(_) => Reply::Tubes(Default::default()),
             _ => Reply::refused("the mock has no jobs"),
         }))
     }

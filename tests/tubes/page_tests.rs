@@ -119,7 +119,8 @@ fn the_first_page_has_the_same_totals_whether_or_not_it_visits_all_tubes() {
     for ignores_case in [false, true] {
         let limit = 1.try_into().ok();
         let request = TubesRequest { ignores_case, limit, ..TubesRequest::default() };
-        let folded = Request::PooledTubes { request: request.clone(), view: PoolView::Folded };
+        let folded =
+            Request::Tubes(TubesRequest { pools: Some(PoolView::Folded), ..request.clone() });
         for (request, matching, paused) in [
             (Request::Tubes(request), 18, "a.1 a.2 b00 b02 b03 b04 b05 b06 b07 b08"),
             (folded, 16, "b00 b02 b03 b04 b05 b06 b07 b08 b09 b10"),

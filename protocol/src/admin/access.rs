@@ -244,11 +244,6 @@ pub struct Revocation {
     pub was_admin: bool,
 }
 
-impl Revocation {
-    /// Begins the refusal for a revoked host that redeems its invitation again. Agents recognize it.
-    pub const HOST_REFUSAL: &str = "the token that this host got was revoked";
-}
-
 /// Where a member is reached.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct MemberAddresses {

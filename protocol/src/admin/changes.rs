@@ -71,12 +71,15 @@ pub struct JobChangeRequest {
     /// The most jobs in this step, for callers that limit the rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroU32>,
+    /// The name for the records of deleted jobs. A member replaces it with that of a remote caller's token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator: Option<String>,
 }
 
 impl JobChangeRequest {
     /// The first step of a change that starts now.
     pub fn new(selection: JobSelection, change: JobChange) -> Self {
-        Self { selection, change, after: None, is_first: false, limit: None }
+        Self { selection, change, after: None, is_first: false, limit: None, operator: None }
     }
 
     /// The same step, for the jobs that were selected when [`CHANGE_START`] returned this cursor.

@@ -40,6 +40,9 @@ pub enum MetricsReply {
 pub struct MetricsSummary {
     /// Whether it serves clients.
     pub is_ready: bool,
+    /// Whether it has begun to shut down.
+    #[serde(default)]
+    pub is_ending: bool,
     /// Its phase, and what that means.
     pub health: String,
     /// When its process started, nanoseconds since 1970. Counters begin there.

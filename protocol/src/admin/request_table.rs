@@ -26,26 +26,21 @@ impl Request {
             | Self::Finished(_)
             | Self::Series { .. }
             | Self::Findings => query(Read),
-            Self::Tubes(_) | Self::PooledTubes { .. } | Self::Workers => {
-                query(Read).after(Barrier::Sessions)
+            Self::Tubes(_) | Self::Workers => query(Read).after(Barrier::Sessions),
+            Self::Jobs(_) | Self::Job(_) | Self::Rules | Self::Failed(_) | Self::Schedules => {
+                query(Read).after(Barrier::Jobs)
             }
-            Self::Jobs(_)
-            | Self::NewestJobs(_)
-            | Self::Job(_)
-            | Self::Rules
-            | Self::Failed(_)
-            | Self::Schedules => query(Read).after(Barrier::Jobs),
             Self::Clients { .. } | Self::ConsoleLink { .. } => query(Admin),
             Self::Limits(limits) if limits.is_empty() => query(Read).after(Barrier::Sessions),
             Self::Limits(_) | Self::Pause(_) => change(Admin, NO_SECRETS).after(Barrier::Sessions),
-            Self::Init | Self::InitWith { .. } | Self::Transfer { .. } | Self::ChangeRules(_) => {
+            Self::Init { .. } | Self::Transfer { .. } | Self::ChangeRules(_) => {
                 change(Admin, NO_SECRETS)
             }
             Self::Add { .. } | Self::Replace { .. } | Self::Remove { .. } => {
                 change(Membership, NO_SECRETS)
             }
             Self::Put(_) => Properties { is_repeatable: false, ..change(Admin, NO_SECRETS) },
-            Self::ChangeJobs(step) | Self::ChangeJobsBy { step, .. } => Properties {
+            Self::ChangeJobs(step) => Properties {
                 is_logged: step.after.is_none() || step.is_first,
                 is_repeatable: !matches!(step.change, JobChange::CopyTo(_)),
                 ..change(Admin, NO_SECRETS)

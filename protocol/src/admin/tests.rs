@@ -17,7 +17,7 @@ use beanpole_testing::golden::one_of_each;
 fn requests_are_those_that_releases_send() {
     let address = || "10.0.0.3:11400".to_owned();
     let requests = one_of_each!(Request {
-        "init": Request::Init => Request::Init,
+        "init": Request::Init { .. } => Request::Init { addresses: Vec::new() },
         "status": Request::Status => Request::Status,
         "add": Request::Add { .. } => Request::Add { address: address() },
         "remove": Request::Remove { .. } => Request::Remove { member: 3 },
@@ -72,7 +72,6 @@ fn requests_are_those_that_releases_send() {
             let values = [("max_failures".to_owned(), "3".to_owned())].into();
             Request::ChangeRules(RulesChange { pattern: "mail.*".into(), values })
         },
-        "init with": Request::InitWith { .. } => Request::InitWith { addresses: vec![address()] },
         "failed": Request::Failed(_) => {
             let reason = Some(FailureReason::TtrExpired);
             Request::Failed(FailedSelection { tubes: "m*".into(), origin: "mail".into(), reason })
@@ -87,10 +86,6 @@ fn requests_are_those_that_releases_send() {
         "metrics": Request::Metrics(_) => Request::Metrics(MetricsRequest::Server),
         "stats": Request::Stats { .. } => Request::Stats { tubes: vec!["mail".into()] },
         "rotation": Request::Rotation(_) => Request::Rotation(RotationRequest::Report),
-        "pooled tubes": Request::PooledTubes { .. } => {
-            Request::PooledTubes { request: TubesRequest::default(), view: PoolView::TubesOf("shops".into()) }
-        },
-        "newest jobs": Request::NewestJobs(_) => Request::NewestJobs(JobsRequest::default()),
         "staging": Request::Staging(_) => {
             let change = StagingChange::Stage(vec![StagingJob::default()]);
             Request::Staging(StagingRequest::Step { transfer: "move-1".into(), command: 7, number: 2, change })
@@ -99,10 +94,6 @@ fn requests_are_those_that_releases_send() {
         "finished": Request::Finished(_) => Request::Finished(FinishedRequest::default()),
         "series": Request::Series { .. } => Request::Series { span: Span::Day },
         "clients": Request::Clients { .. } => Request::Clients { after: Some(("app".into(), None)) },
-        "change jobs by": Request::ChangeJobsBy { .. } => {
-            let step = JobChangeRequest::new(JobSelection::default(), JobChange::Delete);
-            Request::ChangeJobsBy { step, operator: "ann".into() }
-        },
         "share": Request::Share(_) => Request::Share(ShareRequest::Clients { after: None }),
         "confirm": Request::Confirm => Request::Confirm,
         "dependent agents": Request::DependentAgents => Request::DependentAgents,
@@ -492,7 +483,11 @@ fn check<T>(pinned: &str, values: Vec<(&str, T)>)
 where
     T: Serialize + DeserializeOwned + Debug + PartialEq,
 {
-    let mut lines = pinned.lines().filter(|line| !line.starts_with('#'));
+    // `beanpole-json` reads the twin requests, and tests their lines.
+    let twins = ["init-with", "pooled-tubes", "newest-jobs", "change-jobs-by"];
+    let is_twin =
+        |line: &str| twins.iter().any(|it| line.starts_with(&format!(r#"{{"do":"{it}""#)));
+    let mut lines = pinned.lines().filter(|line| !line.starts_with('#') && !is_twin(line));
     for (name, value) in values {
         let today = serde_json::to_string(&value).unwrap();
         let line = lines.next().unwrap_or_else(|| panic!("{name} is not pinned yet:\n{today}"));

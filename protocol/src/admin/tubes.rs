@@ -41,6 +41,9 @@ pub struct TubesRequest {
     /// The most items in this page, if less than [`PAGE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
+    /// How pools are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pools: Option<PoolView>,
 }
 
 /// How a list shows pools. Without one, every tube is listed with its own jobs.
@@ -256,6 +259,10 @@ pub struct JobsRequest {
     /// The most items in this page, if less than [`PAGE_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
+    /// Regardless of `sort`, the latest failure comes first. A job without a failure record counts from its put. The
+    /// request is refused if sorting takes more than 1.5 s.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_newest_first: bool,
 }
 
 /// The order of jobs.

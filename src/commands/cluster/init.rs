@@ -17,14 +17,10 @@ pub(super) struct Arguments {
 
 impl Arguments {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
-        let init = match self.addresses.is_empty() {
-            true => {
-                tokio::time::sleep(PEER_CONTACT_MAX).await;
-                Request::Init
-            }
-            false => Request::InitWith { addresses: self.addresses.clone() },
-        };
-        if !exchange.ask_and_show(init).await? {
+        if self.addresses.is_empty() {
+            tokio::time::sleep(PEER_CONTACT_MAX).await;
+        }
+        if !exchange.ask_and_show(Request::Init { addresses: self.addresses.clone() }).await? {
             return Ok(false);
         }
         for address in &self.addresses {

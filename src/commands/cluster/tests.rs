@@ -84,7 +84,7 @@ fn command(dir: &Path, line: &str) -> (bool, String) {
 fn the_commands_are_read_with_their_values() {
     let member = Member::start();
     for (line, request) in [
-        ("init", Request::Init),
+        ("init", Request::Init { addresses: Vec::new() }),
         ("add a:1", Request::Add { address: "a:1".into() }),
         ("replace 3 a:1", Request::Replace { member: 3, address: "a:1".into() }),
         ("memory", Request::Memory),
@@ -110,7 +110,7 @@ fn the_commands_are_read_with_their_values() {
 #[test]
 fn messages_look_as_documented() {
     let requests = [
-        (Request::Init, r#"{"do":"init"}"#),
+        (Request::Init { addresses: Vec::new() }, r#"{"do":"init"}"#),
         (Request::Add { address: "a:1".into() }, r#"{"do":"add","address":"a:1"}"#),
         (
             Request::Replace { member: 3, address: "a:1".into() },
@@ -137,7 +137,7 @@ fn messages_look_as_documented() {
 #[test]
 fn a_member_answers_and_its_socket_is_its_users_alone() {
     let member = Member::start();
-    let reply = ask(member.path(), &Request::Init).unwrap();
+    let reply = ask(member.path(), &Request::Init { addresses: Vec::new() }).unwrap();
     assert_eq!(reply, Reply::Done { text: "Init".to_owned() });
     let mode = fs::metadata(member.path().join(SOCKET_NAME)).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -154,7 +154,7 @@ fn commands_print_the_answer_and_tell_whether_it_is_good() {
     let (is_done, printed) = member.command("init a:1 b:2");
     let added = |address: &str| format!("Add {{ address: \"{address}\" }}\n");
     assert!(is_done);
-    let init = r#"InitWith { addresses: ["a:1", "b:2"] }"#;
+    let init = r#"Init { addresses: ["a:1", "b:2"] }"#;
     assert_eq!(printed, format!("{init}\n{}{}", added("a:1"), added("b:2")));
 }
 
@@ -165,7 +165,11 @@ struct Slow(std::sync::atomic::AtomicBool);
 impl Administrator for Slow {
     fn execute(&self, _: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>> {
         let reply = match self.0.swap(true, std::sync::atomic::Ordering::Relaxed) {
-            false => Reply::Refused { reason: "half way".to_owned(), is_under_way: true },
+            false => Reply::Refused {
+                reason: "half way".to_owned(),
+                is_under_way: true,
+                kind: Default::default(),
+            },
             true => Reply::Done { text: "done".to_owned() },
         };
         Box::pin(std::future::ready(reply))

@@ -33,7 +33,7 @@ pub(super) async fn form(
         Some(contact) => contact,
         None => {
             let first = waiting.remove(0);
-            request(first, &Request::Init, "create a cluster").await?;
+            request(first, &Request::Init { addresses: Vec::new() }, "create a cluster").await?;
             first
         }
     };
@@ -118,7 +118,7 @@ mod tests {
                     phase: PHASE_WAITING.to_owned(),
                     ..Default::default()
                 }),
-                (Request::Init, None) if cluster.is_empty() => {
+                (Request::Init { .. }, None) if cluster.is_empty() => {
                     cluster.push(self.address.clone());
                     done()
                 }

@@ -83,10 +83,10 @@ impl Jobs {
 
 impl Job {
     pub(super) async fn run(&self, member: &Member) -> Result<Answer, RequestError> {
-        let job = match member.client.job(self.id, u64::MAX).await {
-            Err(RequestError::Refused(reason)) if !self.raw => {
-                let finished = member.client.record_of(self.id, &reason).await;
-                let refusal = Reply::refused(reason);
+        let job = match member.client.find_job(self.id, u64::MAX).await? {
+            Err(missing) if !self.raw => {
+                let finished = member.client.record_of(self.id).await;
+                let refusal = Reply::refused(missing.reason);
                 return Ok(Answer::Gone(Gone { id: self.id, refusal, finished }));
             }
             job => job?,

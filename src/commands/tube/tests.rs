@@ -100,7 +100,7 @@ impl Fake {
 
     fn answer(&self, request: Request) -> Reply {
         match request {
-            Request::Tubes(request) | Request::PooledTubes { request, .. } => {
+            Request::Tubes(request) => {
                 let mut tubes = self.tubes();
                 tubes.retain(|it| request.after.as_ref().is_none_or(|after| it.name > *after));
                 let length = request.limit.map_or(PAGE, |limit| limit.get().min(PAGE));
@@ -114,7 +114,12 @@ impl Fake {
             }
             Request::Job(JobRequest { id, offset }) => {
                 let found = self.jobs().into_iter().find(|(job, _)| job.id == id);
-                let Some((job, body)) = found else { return Reply::refused("there is no job 99") };
+                let Some((job, body)) = found else {
+                    return Reply::refused_as(
+                        beanpole_protocol::admin::RefusalKind::NoJob,
+                        "there is no job 99",
+                    );
+                };
                 let offset = usize::try_from(offset).expect("it is short");
                 let piece = body[offset..].iter().copied().take(PIECE).collect();
                 Reply::Job(Box::new(JobDetails {
@@ -320,7 +325,7 @@ fn bad_arguments_say_what_is_wanted() {
     for (words, expected) in [
         ("clear", "<PATTERN>"),
         ("clear a,b", "invalid tube pattern"),
-        ("clear --id x", "expected a whole number"),
+        ("clear --id x", "invalid digit found in string"),
         ("move a", "--to"),
         ("move a --to b*", "invalid tube name"),
         ("jobs a --state new", "ready, reserved, delayed, buried"),

@@ -37,9 +37,7 @@ impl Administrator for Fake {
             }
             tokio::task::yield_now().await;
             match request {
-                Request::Tubes(request) | Request::PooledTubes { request, .. } => {
-                    Reply::Tubes(tubes(&request))
-                }
+                Request::Tubes(request) => Reply::Tubes(tubes(&request)),
                 Request::Jobs(request) => Reply::Jobs(jobs(&request)),
                 Request::Job(request) => {
                     let body = JobBody(body(request.id).split_off(request.offset as usize));

@@ -12,8 +12,7 @@ use crate::peers::Peers;
 use crate::report::{Survey, members};
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange, TRASH_PREFIX};
 use beanpole_protocol::{
-    INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions,
-    rule_name,
+    INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, canonical_rule, exemptions, rule_name,
 };
 
 type Values = BTreeMap<String, String>;
@@ -53,7 +52,11 @@ impl Peers {
     /// # Errors
     ///
     /// The lines that the declaration lacks.
-    pub fn check_exemptions(&self, level: u32, stored: &BTreeMap<String, Values>) -> Result<(), String> {
+    pub fn check_exemptions(
+        &self,
+        level: u32,
+        stored: &BTreeMap<String, Values>,
+    ) -> Result<(), String> {
         self.exemptions.check(&self.declaration(), level, stored)
     }
 }

@@ -7,7 +7,9 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use beanpole_json::{decode_request, encode_reply};
-use beanpole_protocol::admin::{Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request};
+use beanpole_protocol::admin::{
+    Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, RefusalKind, Reply, Request,
+};
 
 /// How a remote caller's first request begins.
 pub(super) const VERSION_FIELD: &str = r#"{"client_version":""#;
@@ -83,7 +85,11 @@ async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) ->
     }
     let request = match decode_request(line) {
         Ok(request) => request,
-        Err(error) => return Reply::refused(format!("invalid request: {error}")),
+        Err(error) => {
+            // Well-formed JSON that is no request comes from another release.
+            let kind = if error.is_data() { RefusalKind::Unsupported } else { RefusalKind::Other };
+            return Reply::refused_as(kind, format!("invalid request: {error}"));
+        }
     };
     if request.properties().is_logged {
         tracing::info!(target: "beanpole", caller, request = %logged(&request), "admin request");
@@ -96,7 +102,7 @@ async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) ->
                 "timed out after {limit} s and may still complete: run the command again, or see \
                  `beanpole cluster status`"
             );
-            Reply::refused(reason)
+            Reply::refused_as(RefusalKind::Uncertain, reason)
         }
     }
 }

@@ -10,8 +10,10 @@ use tokio::net::UnixStream;
 
 use super::answering::VERSION_FIELD;
 use super::socket::too_long;
-use beanpole_json::{decode_reply, encode_request};
-use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
+use beanpole_json::{decode_reply, encode_request, encode_twin};
+use beanpole_protocol::admin::{
+    MESSAGE_BYTES_MAX, REQUEST_LIMIT, RefusalKind, Reply, Request, SOCKET_NAME,
+};
 
 /// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
 const GRACE: Duration = Duration::from_secs(5);
@@ -19,8 +21,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// How long a member may take for a quick request. It waits for other members for less than that.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
-/// How every release begins its refusal of a request that it does not know, and what users are told instead.
-const UNKNOWN_REQUEST: &str = "invalid request: unknown variant";
+/// What users are told if the member does not know a request.
 const TOO_OLD: &str = concat!(
     "runs an older version that does not support this: upgrade it to ",
     env!("CARGO_PKG_VERSION")
@@ -111,53 +112,41 @@ async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
         io::ErrorKind::WouldBlock => AskError::Stuck { path: path.clone() },
         _ => nobody(source),
     })?;
-    let line = exchange(&mut stream, request, false)
-        .await
-        .map_err(|source| AskError::Broken { path: path.clone(), source })?;
-    reply_in(&line, path)
+    exchange(&mut stream, request, false, &path).await
 }
 
-/// Decodes the answer of the member at `path`.
-pub(super) fn reply_in(line: &[u8], path: PathBuf) -> Result<Reply, AskError> {
-    match decode_reply(line) {
-        Ok(Reply::Refused { reason, .. }) if reason.starts_with(UNKNOWN_REQUEST) => {
-            Ok(Reply::refused(format!("the member at {} {TOO_OLD}", path.display())))
-        }
-        reply => reply.map_err(|source| AskError::NotUnderstood { path, source }),
-    }
-}
-
-/// Whether the member does not know the request. A refusal has only a text, so this and [`is_denied`] must read that.
-pub fn is_unsupported(reply: &Reply) -> bool {
-    matches!(reply, Reply::Refused { reason, .. } if reason.ends_with(TOO_OLD))
-}
-
-/// Whether a change may have been made although it was refused for this reason. Every release words those in this way.
-pub fn is_uncertain(reason: &str) -> bool {
-    let doubts =
-        ["may or may not", "may still complete", "does not respond", "the leader has changed"];
-    doubts.iter().any(|words| reason.contains(words))
-}
-
-/// Whether the caller lacks the permission for the request. Every release words that in this way.
-pub fn is_denied(reply: &Reply) -> bool {
-    matches!(reply, Reply::Refused { reason, .. } if reason.starts_with("permission denied: "))
-}
-
-/// Sends the request and reads the line that comes back.
+/// Sends the request to the member at `path`, and reads its reply.
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: &Request,
     names_version: bool,
-) -> io::Result<Vec<u8>> {
-    let mut line = encode_request(request)?;
+    path: &Path,
+) -> Result<Reply, AskError> {
+    let broken = |source: io::Error| AskError::Broken { path: path.to_owned(), source };
+    let twin = encode_twin(request).map_err(|error| broken(error.into()))?;
+    let plain = encode_request(request).map_err(|error| broken(error.into()))?;
+    // A member of 0.7.0 would ignore the field that a twin stands for, and a later release need not know the twin.
+    for line in twin.into_iter().chain([plain]) {
+        stream.write_all(&completed(line, names_version)).await.map_err(broken)?;
+        let line = read_line(stream, request.properties().reply_bytes_max).await.map_err(broken)?;
+        let reply = decode_reply(&line)
+            .map_err(|source| AskError::NotUnderstood { path: path.to_owned(), source })?;
+        if reply.refusal_kind() != Some(RefusalKind::Unsupported) {
+            return Ok(reply);
+        }
+    }
+    let reason = format!("the member at {} {TOO_OLD}", path.display());
+    Ok(Reply::refused_as(RefusalKind::Unsupported, reason))
+}
+
+/// Ends an encoded request with a newline, and adds the caller's version if that is wanted and fits.
+fn completed(mut line: Vec<u8>, names_version: bool) -> Vec<u8> {
     let start = format!(r#"{VERSION_FIELD}{}","#, env!("CARGO_PKG_VERSION"));
     if names_version && ((line.len() + start.len()) as u64) < MESSAGE_BYTES_MAX {
         line.splice(..1, start.bytes());
     }
     line.push(b'\n');
-    stream.write_all(&line).await?;
-    read_line(stream, request.properties().reply_bytes_max).await
+    line
 }
 
 /// Reads one line. The other side sends nothing more before the next request.
@@ -177,13 +166,39 @@ pub(super) async fn read_line(
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_unknown_request_is_recognized_after_its_refusal_was_reworded() {
-        let refusal = |reason: &str| {
-            let line = beanpole_json::encode_reply(&Reply::refused(reason.to_owned()));
-            reply_in(&line.expect("it is JSON"), "host:11390".into()).expect("it is a reply")
+    const UNKNOWN: &str = r#"{"reply":"refused","reason":"invalid request: unknown variant `x`"}"#;
+    const DONE: &str = r#"{"reply":"done","text":""}"#;
+
+    /// The reply to an `init` with an address, and the requests of a member that gives these answers.
+    async fn init_at_member(answers: &[&str]) -> (Reply, Vec<String>) {
+        let (mut caller, mut member) = tokio::io::duplex(1024);
+        let request = Request::Init { addresses: vec!["a:1".to_owned()] };
+        let answering = async {
+            let mut requests = Vec::new();
+            for answer in answers {
+                let line = read_line(&mut member, MESSAGE_BYTES_MAX).await.expect("it is asked");
+                requests.push(String::from_utf8_lossy(&line).trim_end().to_owned());
+                member.write_all(format!("{answer}\n").as_bytes()).await.expect("it is open");
+            }
+            requests
         };
-        assert!(is_unsupported(&refusal("invalid request: unknown variant `retire`")));
-        assert!(!is_unsupported(&refusal("no such token")));
+        let (reply, requests) =
+            tokio::join!(exchange(&mut caller, &request, false, Path::new("host:1")), answering);
+        (reply.expect("it is answered"), requests)
+    }
+
+    #[tokio::test]
+    async fn a_field_is_sent_only_to_a_member_that_does_not_know_its_twin() {
+        let sent =
+            [r#"{"do":"init-with","addresses":["a:1"]}"#, r#"{"do":"init","addresses":["a:1"]}"#];
+        let done = Reply::Done { text: String::new() };
+        assert_eq!(init_at_member(&[DONE]).await, (done.clone(), vec![sent[0].to_owned()]));
+        assert_eq!(
+            init_at_member(&[UNKNOWN, DONE]).await,
+            (done, sent.map(str::to_owned).to_vec())
+        );
+        let too_old =
+            Reply::refused_as(RefusalKind::Unsupported, format!("the member at host:1 {TOO_OLD}"));
+        assert_eq!(init_at_member(&[UNKNOWN, UNKNOWN]).await.0, too_old);
     }
 }

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ask::{AskError, ask_within, is_unsupported, limit_of};
+use super::ask::{AskError, ask_within, limit_of};
 use super::finished::stories;
 use super::remote::Remote;
 use beanpole_protocol::admin::{
@@ -13,16 +13,27 @@ use beanpole_protocol::admin::{
     FailedSelection, FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails,
     JobRequest, JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
     MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem,
-    PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange,
-    ScheduleStatus, Series, Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    PutRequest, REPEATED_MAX, RecentRefusals, RefusalKind, RefusedPuts, Reply, Request,
+    RulesChange, ScheduleStatus, Series, Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest,
+    WorkersPage,
 };
 
-/// How every release begins its refusal to show a job that is not in the queue.
-const NO_JOB: &str = "there is no job ";
+/// The member has refused a request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct Refused {
+    /// Why, for people.
+    pub reason: String,
+    /// Why, for programs.
+    pub kind: RefusalKind,
+}
 
-/// The member has refused a request, for this reason.
-#[derive(Debug)]
-pub struct Refused(pub String);
+impl Refused {
+    /// A refusal of no particular kind.
+    pub fn because(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), kind: RefusalKind::Other }
+    }
+}
 
 /// Takes a request to a member, and brings its reply.
 pub trait Transport {
@@ -63,8 +74,8 @@ pub enum RequestError {
 }
 
 impl From<Refused> for RequestError {
-    fn from(Refused(reason): Refused) -> Self {
-        Self::Refused(reason)
+    fn from(refused: Refused) -> Self {
+        Self::Refused(refused.reason)
     }
 }
 
@@ -95,7 +106,7 @@ impl AtMember {
     ) -> Result<Reply, AskError> {
         let mut reply = self.ask(request).await?;
         for _ in 0..REPEATED_MAX {
-            let Reply::Refused { reason, is_under_way: true } = &reply else { break };
+            let Reply::Refused { reason, is_under_way: true, .. } = &reply else { break };
             progress(reason);
             reply = self.ask(request).await?;
         }
@@ -124,7 +135,7 @@ impl Transport for &AtMember {
 pub struct Client<T>(pub T);
 
 fn unexpected() -> Refused {
-    Refused("unexpected response from the member".to_owned())
+    Refused::because("unexpected response from the member")
 }
 
 /// Methods that send one request, and accept one kind of reply.
@@ -145,7 +156,7 @@ impl<T: Transport> Client<T> {
     /// Any reply but a refusal.
     pub async fn ask(&self, request: Request) -> Result<Reply, T::Error> {
         match self.0.send(request).await? {
-            Reply::Refused { reason, .. } => Err(Refused(reason).into()),
+            Reply::Refused { reason, kind, .. } => Err(Refused { reason, kind }.into()),
             reply => Ok(reply),
         }
     }
@@ -165,8 +176,6 @@ impl<T: Transport> Client<T> {
         tubes(request: TubesRequest) -> TubesPage: Request::Tubes(request), Reply::Tubes(page) => page;
         /// One page of jobs.
         jobs(request: JobsRequest) -> JobsPage: Request::Jobs(request), Reply::Jobs(page) => page;
-        /// One page of jobs, with the latest failure first.
-        newest_jobs(request: JobsRequest) -> JobsPage: Request::NewestJobs(request), Reply::Jobs(page) => page;
         /// A job with one piece of its body.
         job_piece(request: JobRequest) -> JobDetails: Request::Job(request), Reply::Job(job) => *job;
         /// The workers that have held a job for the longest time.
@@ -232,7 +241,7 @@ impl<T: Transport> Client<T> {
         match self.0.send(Request::Confirm).await {
             Ok(Reply::Confirmation { is_current }) => !is_current,
             // Any other refusal also meets the next request, which then has no answer to doubt.
-            Ok(refusal) => is_unsupported(&refusal),
+            Ok(refusal) => refusal.refusal_kind() == Some(RefusalKind::Unsupported),
             Err(_) => true,
         }
     }
@@ -258,22 +267,6 @@ impl<T: Transport> Client<T> {
         Ok(page)
     }
 
-    /// One page of tubes, with this view of the pools.
-    pub async fn pooled_tubes(
-        &self,
-        request: TubesRequest,
-        view: Option<PoolView>,
-    ) -> Result<TubesPage, T::Error> {
-        let request = match view {
-            Some(view) => Request::PooledTubes { request, view },
-            None => Request::Tubes(request),
-        };
-        match self.ask(request).await? {
-            Reply::Tubes(page) => Ok(page),
-            _ => Err(unexpected().into()),
-        }
-    }
-
     /// One tube. It is empty if it does not exist, as when its last job has left it.
     pub async fn tube(&self, name: &str) -> Result<TubeStatus, T::Error> {
         self.tube_in(name, None).await
@@ -285,31 +278,21 @@ impl<T: Transport> Client<T> {
     }
 
     async fn tube_in(&self, name: &str, pools: Option<PoolView>) -> Result<TubeStatus, T::Error> {
-        let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
-        let found = self.pooled_tubes(request, pools).await?.tubes.pop();
+        let request = TubesRequest { pattern: name.to_owned(), pools, ..TubesRequest::default() };
+        let found = self.tubes(request).await?.tubes.pop();
         Ok(found.unwrap_or_else(|| TubeStatus::empty(name.to_owned())))
     }
 
     /// The first tubes, up to a limit. `next` says that there are more.
     pub async fn first_tubes(
         &self,
-        request: TubesRequest,
-        limit: usize,
-    ) -> Result<TubesPage, T::Error> {
-        self.first_pooled_tubes(request, None, limit).await
-    }
-
-    /// The same, with this view of the pools.
-    pub async fn first_pooled_tubes(
-        &self,
         mut request: TubesRequest,
-        view: Option<PoolView>,
         limit: usize,
     ) -> Result<TubesPage, T::Error> {
         let mut all = TubesPage::default();
         loop {
             request.limit = NonZeroUsize::new(limit - all.tubes.len());
-            let page = self.pooled_tubes(request.clone(), view.clone()).await?;
+            let page = self.tubes(request.clone()).await?;
             all.matching = all.matching.max(page.matching);
             all.tubes.extend(page.tubes);
             all.paused.extend(page.paused);
@@ -344,25 +327,45 @@ impl<T: Transport> Client<T> {
         }
     }
 
-    /// What is known about a job for which [`Self::job`] was refused with `reason`. `None` if that has another cause than
-    /// the job's absence, or the member has no answer.
-    pub async fn record_of(&self, id: u64, reason: &str) -> Option<FinishedPage> {
-        reason.starts_with(NO_JOB).then(|| self.records(id))?.await
-    }
-
     /// Who has moved a job to the trash, if it is there and that is recorded.
     pub async fn how_trashed(&self, job: &JobStatus) -> Option<String> {
-        let page = job.tube.starts_with(TRASH_PREFIX).then(|| self.records(job.id))?.await?;
+        let page = job.tube.starts_with(TRASH_PREFIX).then(|| self.record_of(job.id))?.await?;
         Some(stories(&page).join(" ")).filter(|text| !text.is_empty())
     }
 
-    async fn records(&self, id: u64) -> Option<FinishedPage> {
+    /// What is known about a job that has left the queue. `None` if the member has no answer.
+    pub async fn record_of(&self, id: u64) -> Option<FinishedPage> {
         self.finished(FinishedRequest { id: Some(id), ..FinishedRequest::default() }).await.ok()
     }
 
     /// A job with its body, or with about the first `bytes_max` of it.
     pub async fn job(&self, id: u64, bytes_max: u64) -> Result<JobDetails, T::Error> {
-        let mut details = self.job_piece(JobRequest { id, offset: 0 }).await?;
+        Ok(self.find_job(id, bytes_max).await??)
+    }
+
+    /// Like [`Self::job`]. The inner error says that the job is not in the queue.
+    pub async fn find_job(
+        &self,
+        id: u64,
+        bytes_max: u64,
+    ) -> Result<Result<JobDetails, Refused>, T::Error> {
+        match self.0.send(Request::Job(JobRequest { id, offset: 0 })).await? {
+            Reply::Job(details) => self.with_body(*details, bytes_max).await.map(Ok),
+            Reply::Refused { reason, kind: kind @ RefusalKind::NoJob, .. } => {
+                Ok(Err(Refused { reason, kind }))
+            }
+            Reply::Refused { reason, kind, .. } => Err(Refused { reason, kind }.into()),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    /// Adds the other pieces of a job's body.
+    async fn with_body(
+        &self,
+        mut details: JobDetails,
+        bytes_max: u64,
+    ) -> Result<JobDetails, T::Error> {
+        let id = details.job.id;
         loop {
             let offset = details.body.0.len() as u64;
             if offset >= details.job.bytes.min(bytes_max) {
@@ -370,7 +373,9 @@ impl<T: Transport> Client<T> {
             }
             let piece = self.job_piece(JobRequest { id, offset }).await?.body.0;
             if piece.is_empty() {
-                return Err(Refused(format!("the body of job {id} is truncated: retry")).into());
+                return Err(
+                    Refused::because(format!("the body of job {id} is truncated: retry")).into()
+                );
             }
             details.body.0.extend(piece);
         }

@@ -34,7 +34,7 @@ pub mod table;
 pub mod text;
 
 pub use answering::{answer_all, write_reply};
-pub use ask::{AskError, ask_within, is_denied, is_uncertain, is_unsupported};
+pub use ask::{AskError, ask_within};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;

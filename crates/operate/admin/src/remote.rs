@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::ask::{AskError, exchange, limit_of, read_line, reply_in};
+use super::ask::{AskError, exchange, limit_of, read_line};
 use super::race::{GRACE, HEAD_START, Race};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
@@ -99,12 +99,11 @@ impl Remote {
             },
         };
         let (path, limit) = (PathBuf::from(&address), limit.unwrap_or_else(|| limit_of(request)));
-        let line = match timeout(limit, exchange(&mut stream, request, is_first)).await {
-            Ok(Ok(line)) => line,
-            Ok(Err(source)) => return Err(AskError::Broken { path, source }),
-            Err(_) => return Err(AskError::TimedOut { path, limit }),
+        let Ok(reply) = timeout(limit, exchange(&mut stream, request, is_first, &path)).await
+        else {
+            return Err(AskError::TimedOut { path, limit });
         };
-        let reply = reply_in(&line, path)?;
+        let reply = reply?;
         // The caller retries, and this member may have lost its quorum.
         if !matches!(reply, Reply::Refused { is_under_way: true, .. }) {
             *open = Some((address, stream));

@@ -140,7 +140,7 @@ impl Cluster {
         let request = Request::Access(AccessRequest::Redeem { invitation, claim, signing_request });
         let why_again = |reply: &Result<Reply, AskError>| {
             let why = match reply {
-                Ok(Reply::Refused { reason, is_under_way: true }) => reason.clone(),
+                Ok(Reply::Refused { reason, is_under_way: true, .. }) => reason.clone(),
                 Ok(_) => return None,
                 Err(error) => error.to_string(),
             };

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use beanpole_admin::AskError;
-use beanpole_protocol::admin::Reply;
+use beanpole_protocol::admin::{RefusalKind, Reply};
 use beanpole_tls::{FileError, IssueError};
 
 /// Why a host cannot be set up. The command can be repeated after each.
@@ -16,6 +16,9 @@ pub enum SetupError {
     /// The cluster, or the state of this host, does not allow it.
     #[error("{0}")]
     Refused(String),
+    /// This host has used its join token before, and the token that it got was revoked.
+    #[error("{0}")]
+    HostRevoked(String),
     /// A running member has the address with which this host would join.
     #[error("{0}")]
     AddressInUse(String),
@@ -51,10 +54,13 @@ pub enum SetupError {
 impl SetupError {
     /// The error for a reply that is not the expected one.
     pub fn of_reply(reply: Reply) -> Self {
-        Self::Refused(match reply {
-            Reply::Refused { reason, .. } => reason,
-            _ => "unexpected response from the member".to_owned(),
-        })
+        match reply {
+            Reply::Refused { reason, kind: RefusalKind::HostRevoked, .. } => {
+                Self::HostRevoked(reason)
+            }
+            Reply::Refused { reason, .. } => Self::Refused(reason),
+            _ => Self::Refused("unexpected response from the member".to_owned()),
+        }
     }
 }
 

@@ -26,9 +26,7 @@ use super::seen_files::SeenFiles;
 use super::token::{JoinToken, Role};
 use beanpole_admin::{Remote, survey, survey_briefly};
 use beanpole_client::{Client, Credentials, Security};
-use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, MemberAddresses, Reply, Request, Revocation,
-};
+use beanpole_protocol::admin::{AccessReply, AccessRequest, MemberAddresses, Reply, Request};
 use beanpole_system::random;
 use beanpole_tls::{Files, Generations, KeyFiles, Tls};
 
@@ -232,7 +230,7 @@ impl Profile {
         match enrolled.map_err(|_| refused("the cluster has not answered in time"))? {
             Ok(()) => self.reread(),
             // A restore can make the cluster forget both the host and its revocation.
-            Err(SetupError::Refused(why)) if why.starts_with(Revocation::HOST_REFUSAL) => {
+            Err(SetupError::HostRevoked(why)) => {
                 self.dir.remove(JOIN_TOKEN).and(Err(SetupError::Refused(why)))
             }
             Err(error) => Err(error),

@@ -68,7 +68,7 @@ pub(crate) fn if_unanswered<T>(result: &Result<T, SetupError>) -> Option<String>
 
 pub(crate) fn if_refused_or_unanswered<T>(result: &Result<T, SetupError>) -> Option<String> {
     match result {
-        Err(SetupError::Refused(why)) => Some(why.clone()),
+        Err(SetupError::Refused(why) | SetupError::HostRevoked(why)) => Some(why.clone()),
         _ => if_unanswered(result),
     }
 }

@@ -62,7 +62,8 @@ async fn initialize(layout: &Layout, has_listened: bool) -> Result<(), SetupErro
     if !has_listened {
         sleep(PEER_CONTACT_MAX).await;
     }
-    match ask_to_the_end(&layout.data_dir, &Request::Init, |_| {}).await? {
+    match ask_to_the_end(&layout.data_dir, &Request::Init { addresses: Vec::new() }, |_| {}).await?
+    {
         Reply::Refused { reason, .. } if status(layout, |_| true).await?.phase == PHASE_WAITING => {
             Err(SetupError::Refused(reason))
         }
@@ -141,7 +142,7 @@ pub async fn join(
         cluster.redeem(token, &layout.credentials(), None).await?;
         match cluster.remote.ask(&request, None).await? {
             Reply::Done { .. } => Ok(None),
-            Reply::Refused { reason, is_under_way: true } => Ok(Some(reason)),
+            Reply::Refused { reason, is_under_way: true, .. } => Ok(Some(reason)),
             reply => Err(SetupError::of_reply(reply)),
         }
     };

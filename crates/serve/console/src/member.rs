@@ -9,9 +9,9 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use beanpole_admin::{Refused, RequestError, Transport, is_uncertain};
+use beanpole_admin::{Refused, RequestError, Transport};
 use beanpole_metrics::{Board, Health};
-use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, Reply, Request};
+use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, RefusalKind, Reply, Request};
 
 /// How long a page waits for an answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -32,25 +32,22 @@ pub(super) enum Trouble {
     /// A remote member does not answer.
     #[error("The cluster is unreachable: {0}.")]
     Unreachable(String),
-    /// The reason is the server's.
-    #[error("{0}")]
-    Refused(String),
+    #[error(transparent)]
+    Refused(#[from] Refused),
 }
 
 impl Trouble {
+    pub(super) fn refused(reason: impl Into<String>) -> Self {
+        Self::Refused(Refused::because(reason))
+    }
+
     /// Whether the request may have taken effect.
     pub(super) fn is_uncertain(&self) -> bool {
         match self {
             Self::Absent | Self::Busy => false,
             Self::Late | Self::Unreachable(_) => true,
-            Self::Refused(reason) => is_uncertain(reason),
+            Self::Refused(refused) => refused.kind == RefusalKind::Uncertain,
         }
-    }
-}
-
-impl From<Refused> for Trouble {
-    fn from(Refused(reason): Refused) -> Self {
-        Self::Refused(reason)
     }
 }
 
@@ -111,7 +108,7 @@ impl Transport for Member {
         let answer = timeout(limit, cluster.ask(&request)).await.map_err(|_| Trouble::Late)?;
         answer.map_err(|error| match error {
             RequestError::Unanswered(error) => Trouble::Unreachable(error.to_string()),
-            RequestError::Refused(reason) => Trouble::Refused(reason),
+            RequestError::Refused(reason) => Trouble::refused(reason),
         })
     }
 }

@@ -148,7 +148,11 @@ impl Console {
     /// The tubes and pools with the most ready jobs, or none if the member does not answer.
     pub(crate) async fn busiest_tubes(&self) -> Vec<TubeStatus> {
         let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
-        self.member.pooled_tubes(request, Some(PoolView::Folded)).await.unwrap_or_default().tubes
+        self.member
+            .tubes(TubesRequest { pools: Some(PoolView::Folded), ..request })
+            .await
+            .unwrap_or_default()
+            .tubes
     }
 
     async fn watch_tubes(&self) {

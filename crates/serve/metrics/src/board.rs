@@ -251,6 +251,7 @@ impl Board {
         let numbers = families.map(Family::summary);
         MetricsSummary {
             is_ready: health.is_ready,
+            is_ending: posted.phase == PHASE_ENDING,
             health: health.text,
             started_nanos: self.started.as_nanos().try_into().unwrap_or(u64::MAX),
             numbers: numbers

@@ -81,7 +81,10 @@ async fn three_members_run_in_one_process_and_a_job_outlives_its_leader() {
             }
             members.push(member);
         }
-        assert!(matches!(members[0].ask(Request::Init).await, Reply::Done { .. }));
+        assert!(matches!(
+            members[0].ask(Request::Init { addresses: Vec::new() }).await,
+            Reply::Done { .. }
+        ));
         members[0].server.ready().await;
         for other in &members[1..] {
             let added = members[0].ask(Request::Add { address: other.address.clone() }).await;

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use beanpole_coordination::versions::TooOld;
 use beanpole_link as link;
-use beanpole_protocol::admin::Reply;
+use beanpole_protocol::admin::{RefusalKind, Reply};
 use beanpole_queue::LIMIT_MAX;
 
 /// How long to wait for a new leader to establish contact with the other members.
@@ -108,9 +108,60 @@ pub enum Refusal {
     LevelTooLow { needed: u32, way_on: String },
     #[error("Raft rejected the change: {0}; run the command again")]
     Log(String),
+    #[error("member {lost} was permanently removed, but the rest of the change failed: {rest}")]
+    OnlyRemoved { lost: u64, rest: Box<Self> },
+    #[error(
+        "member {member} has a damaged file ({cause}). It is repairing itself: retry in a few minutes"
+    )]
+    Repairing { member: u64, cause: String },
+    #[error(
+        "member {member} has a damaged file ({cause}). `beanpole cluster status` says what to do"
+    )]
+    RepairBlocked { member: u64, cause: String },
+    #[error("the token that this host got was revoked: {way_on}")]
+    HostRevoked { way_on: &'static str },
 }
 
 impl Refusal {
+    /// It has no wildcard, so that each new refusal needs a decision.
+    fn kind(&self) -> RefusalKind {
+        match self {
+            Self::LeaderSilent(_) | Self::Moved | Self::TimedOut(_) | Self::Uncertain => {
+                RefusalKind::Uncertain
+            }
+            Self::OnlyRemoved { rest, .. } => rest.kind(),
+            Self::Repairing { .. } => RefusalKind::Repairing,
+            Self::RepairBlocked { .. } => RefusalKind::RepairBlocked,
+            Self::HostRevoked { .. } => RefusalKind::HostRevoked,
+            Self::NoLeader
+            | Self::Unconfirmed
+            | Self::NoMajority(_)
+            | Self::OtherMissing { .. }
+            | Self::NoTable
+            | Self::Busy
+            | Self::Unknown(_)
+            | Self::AlreadyThere(..)
+            | Self::BothThere { .. }
+            | Self::NoAddress(_)
+            | Self::Join { .. }
+            | Self::WasRemoved { .. }
+            | Self::Away { .. }
+            | Self::TooOld(_)
+            | Self::Welcome { .. }
+            | Self::CatchingUp { .. }
+            | Self::LastVoter(_)
+            | Self::ReplacesLastVoter { .. }
+            | Self::NoSuccessor
+            | Self::Majority { .. }
+            | Self::NotHeard(_)
+            | Self::NotInStep(_)
+            | Self::LimitTooLarge(_)
+            | Self::Request(_)
+            | Self::LevelTooLow { .. }
+            | Self::Log(_) => RefusalKind::Other,
+        }
+    }
+
     pub(super) fn of_log(error: impl std::fmt::Display) -> Self {
         Self::Log(error.to_string())
     }
@@ -131,7 +182,13 @@ fn checks_after(error: &link::DialError) -> &'static str {
 impl From<Refusal> for Reply {
     fn from(refusal: Refusal) -> Self {
         let is_under_way = matches!(refusal, Refusal::CatchingUp { .. });
-        Self::Refused { reason: refusal.to_string(), is_under_way }
+        Self::Refused { reason: refusal.to_string(), is_under_way, kind: refusal.kind() }
+    }
+}
+
+impl From<String> for Refusal {
+    fn from(reason: String) -> Self {
+        Self::Request(reason)
     }
 }
 
@@ -143,4 +200,34 @@ pub async fn until(limit: Duration, condition: impl Fn() -> bool) -> bool {
         }
     };
     timeout(limit, wait).await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commands of 0.7.0 decide by the reason, and its members drop the kind when they pass a refusal on.
+    #[test]
+    fn the_reason_alone_gives_the_last_release_the_same_kind() {
+        let cause = String::new;
+        for (refusal, expected) in [
+            (Refusal::LeaderSilent(1), RefusalKind::Uncertain),
+            (Refusal::Moved, RefusalKind::Uncertain),
+            (Refusal::TimedOut("the change"), RefusalKind::Uncertain),
+            (Refusal::Uncertain, RefusalKind::Uncertain),
+            (
+                Refusal::OnlyRemoved { lost: 2, rest: Box::new(Refusal::Moved) },
+                RefusalKind::Uncertain,
+            ),
+            (Refusal::Repairing { member: 1, cause: cause() }, RefusalKind::Repairing),
+            (Refusal::RepairBlocked { member: 1, cause: cause() }, RefusalKind::RepairBlocked),
+            (Refusal::HostRevoked { way_on: "join again" }, RefusalKind::HostRevoked),
+            (Refusal::NoLeader, RefusalKind::Other),
+        ] {
+            let reply = Reply::from(refusal);
+            assert_eq!(reply.refusal_kind(), Some(expected), "{reply:?}");
+            let without_kind = serde_json::to_vec(&reply).expect("it has only strings");
+            assert_eq!(beanpole_json::decode_reply(&without_kind).expect("it is a reply"), reply);
+        }
+    }
 }

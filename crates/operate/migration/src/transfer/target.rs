@@ -9,12 +9,13 @@ use tokio::runtime::Runtime;
 
 use super::error::TransferError;
 use super::patience::{Control, Patience};
-use beanpole_admin::{AtMember, Route, is_denied, is_unsupported};
+use beanpole_admin::{AtMember, Route};
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{
-    ClusterStatus, JobBody, MESSAGE_BYTES_MAX, PauseRequest, RAISED_ID_MAX, Reply, Request,
-    STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
-    StagingRefusal, StagingReply, StagingRequest, TransferStatus, TubesPage, TubesRequest,
+    ClusterStatus, JobBody, MESSAGE_BYTES_MAX, PauseRequest, RAISED_ID_MAX, RefusalKind, Reply,
+    Request, STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange,
+    StagingJob, StagingRefusal, StagingReply, StagingRequest, TransferStatus, TubesPage,
+    TubesRequest,
 };
 use beanpole_system::{random, task};
 
@@ -228,7 +229,12 @@ impl<'a> Target<'a> {
                 .watchdog
                 .wait_for("the target", || task::block_on(&self.runtime, asking));
             let (why, error): (_, fn(_) -> _) = match answer {
-                Ok(Ok(reply)) if is_denied(&reply) || is_unsupported(&reply) => return Ok(reply),
+                Ok(Ok(
+                    reply @ Reply::Refused {
+                        kind: RefusalKind::Denied | RefusalKind::Unsupported,
+                        ..
+                    },
+                )) => return Ok(reply),
                 Ok(Ok(Reply::Refused { reason, .. })) => (reason, TransferError::Refused),
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(error)) => (error.to_string(), TransferError::Unreachable),

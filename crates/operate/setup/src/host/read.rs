@@ -17,8 +17,7 @@ use crate::rotation_files::ROTATION;
 use beanpole_admin::ask_within;
 use beanpole_declared::Fate;
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, MetricsReply, MetricsRequest, PHASE_ENDING, PHASE_WAITING, Reply,
-    Request,
+    AccessReply, AccessRequest, MetricsReply, MetricsRequest, PHASE_WAITING, Reply, Request,
 };
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_tls::{KeyFiles, certificates, fingerprint, predecessors};
@@ -147,9 +146,7 @@ pub(crate) fn fate_line(fate: Fate, (cluster, member): (u128, u64)) -> String {
 async fn is_running_as_member(layout: &Layout) -> Option<bool> {
     let ask = |request| async move { ask_within(&layout.data_dir, &request, ASK_LIMIT).await.ok() };
     let if_ending = |reply: &Option<Reply>| match reply {
-        Some(Reply::Metrics(MetricsReply::Summary(it))) if it.health.starts_with(PHASE_ENDING) => {
-            Some(it.health.clone())
-        }
+        Some(Reply::Metrics(MetricsReply::Summary(it))) if it.is_ending => Some(it.health.clone()),
         _ => None,
     };
     Patience::FAILOVER.retry(if_ending, || ask(Request::Metrics(MetricsRequest::Summary))).await?;

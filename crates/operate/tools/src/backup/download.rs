@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 use super::archive::PARTS;
 use super::copy::Target;
 use super::error::BackupError;
-use beanpole_admin::AtMember;
+use beanpole_admin::{AtMember, Refused};
 use beanpole_protocol::admin::{FilePiece, FilesReply, FilesRequest, Reply, Request};
 use beanpole_system::task;
 
@@ -22,14 +22,16 @@ impl Asker<'_> {
     /// Any reply but a refusal.
     pub(super) fn ask(&self, request: &Request) -> Result<Reply, BackupError> {
         match task::block_on(&self.runtime, self.member.ask(request))? {
-            Reply::Refused { reason, .. } => Err(BackupError::Refused(reason)),
+            Reply::Refused { reason, kind, .. } => {
+                Err(BackupError::Refused(Refused { reason, kind }))
+            }
             reply => Ok(reply),
         }
     }
 }
 
 pub(super) fn unexpected() -> BackupError {
-    BackupError::Refused("unexpected response from the member".to_owned())
+    BackupError::Refused(Refused::because("unexpected response from the member"))
 }
 
 /// A checkpoint that the member keeps open until this is dropped.

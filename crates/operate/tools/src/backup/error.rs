@@ -38,7 +38,7 @@ pub enum BackupError {
     },
     /// The member refuses.
     #[error("the member refuses the backup: {0}")]
-    Refused(String),
+    Refused(beanpole_admin::Refused),
     /// A file of the member or of the backup cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),

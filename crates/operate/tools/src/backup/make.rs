@@ -9,7 +9,7 @@ use super::download::{Asker, Download, unexpected};
 use super::error::BackupError;
 use super::note::{self, BackupNote};
 use super::salvage::DEPOSED_MAX_MS;
-use beanpole_admin::Route;
+use beanpole_admin::{Refused, Route};
 use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply, Request};
 use beanpole_system::clock::{Clock, SystemClock};
@@ -110,5 +110,5 @@ fn open_checkpoint<'a>(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(BackupError::Refused("no checkpoint was created".to_owned()))
+    Err(BackupError::Refused(Refused::because("no checkpoint was created")))
 }

@@ -13,7 +13,7 @@ use super::make::{make, wall_ms};
 use super::note::BackupNote;
 use super::reading::open;
 use beanpole_admin::{AtMember, Route};
-use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
+use beanpole_protocol::admin::RefusalKind;
 use beanpole_protocol::admin::Request;
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::draft::DraftFile;
@@ -49,7 +49,7 @@ pub(super) fn save(
 ) -> Result<Saved, BackupError> {
     let mut saving = Saving { to, is_stale, out: Counted { out, bytes: 0 } };
     let mut saved = saving.ask_any(member);
-    if !matches!(&saved, Err(BackupError::Refused(why)) if why.ends_with(REPAIR_UNDER_WAY)) {
+    if !matches!(&saved, Err(BackupError::Refused(why)) if why.kind == RefusalKind::Repairing) {
         return saved;
     }
     beanpole_system::stderr::print(
@@ -58,7 +58,7 @@ pub(super) fn save(
     for _ in 0..REPAIR_RETRIES_MAX {
         // The member restarts meanwhile.
         let may_pass = match &saved {
-            Err(BackupError::Refused(why)) => !why.ends_with(REPAIR_BLOCKED),
+            Err(BackupError::Refused(why)) => why.kind != RefusalKind::RepairBlocked,
             other => matches!(other, Err(BackupError::Ask(_))),
         };
         if !may_pass || saving.out.bytes > 0 {

@@ -74,7 +74,8 @@ impl Details {
             [None, Some(PoolView::Folded)].into_iter().filter(|it| has_pools || it.is_none())
         {
             let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
-            let tubes = member.pooled_tubes(request, pools).await.unwrap_or_default().tubes;
+            let tubes =
+                member.tubes(TubesRequest { pools, ..request }).await.unwrap_or_default().tubes;
             // A read-only operator may not see the rule that names the tube.
             dead_letter
                 .extend(tubes.iter().filter(|it| it.is_dead_letter).map(|it| it.name.clone()));
@@ -104,7 +105,10 @@ impl Figures {
     ) -> Result<Self, RequestError> {
         let (server, _) = member.stats(Vec::new()).await?;
         let listed = member
-            .first_pooled_tubes(TubesRequest::default(), Some(PoolView::Folded), TUBES_MAX)
+            .first_tubes(
+                TubesRequest { pools: Some(PoolView::Folded), ..TubesRequest::default() },
+                TUBES_MAX,
+            )
             .await?;
         let count =
             listed.matching + listed.tubes.iter().filter_map(|it| it.pool_tubes).sum::<u64>();

@@ -96,7 +96,7 @@ impl Choice {
             if choice.groups.is_empty() {
                 let text =
                     "These jobs are in the trash already. Only Purge deletes them permanently.";
-                return Err(Trouble::Refused(text.to_owned()).into());
+                return Err(Trouble::refused(text).into());
             }
         }
         Ok(choice)
@@ -193,7 +193,7 @@ impl Choice {
         match self.jobs().iter().find(has_changed) {
             // A script sends no preconditions.
             Some(JobStatus { id, state, tube, .. }) if !confirmed.is_empty() => {
-                Err(Trouble::Refused(format!(
+                Err(Trouble::refused(format!(
                     "This request changed nothing, because job {id} is now {} in {tube}.",
                     words::state(*state)
                 )))

@@ -101,7 +101,7 @@ async fn list(
 ) -> Result<JobsPage, Trouble> {
     let member = &visit.console.member;
     if *is_sorted {
-        match member.newest_jobs(request.clone()).await {
+        match member.jobs(JobsRequest { is_newest_first: true, ..request.clone() }).await {
             Err(Trouble::Refused(_)) => (*is_sorted, request.after) = (false, None),
             answer => return answer,
         }

@@ -70,8 +70,8 @@ impl Failure {
             }
             Self::Missing(text) => (StatusCode::NOT_FOUND, "Not found", text),
             Self::Forbidden(text) => (StatusCode::FORBIDDEN, "Permission denied", text),
-            Self::Trouble(Trouble::Refused(reason)) => {
-                (StatusCode::CONFLICT, "Request rejected", reason)
+            Self::Trouble(Trouble::Refused(refused)) => {
+                (StatusCode::CONFLICT, "Request rejected", refused.reason)
             }
             Self::Trouble(trouble) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "Server unavailable", trouble.to_string())

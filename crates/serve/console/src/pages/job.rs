@@ -33,13 +33,13 @@ struct Page {
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let id = visit.fields.id("id")?;
-    let details = visit.console.member.job(id, SHOWN_BYTES_MAX).await;
-    if let Err(Trouble::Refused(reason)) = &details
-        && let Some(found) = visit.console.member.record_of(id, reason).await
+    let details = visit.console.member.find_job(id, SHOWN_BYTES_MAX).await?;
+    if details.is_err()
+        && let Some(found) = visit.console.member.record_of(id).await
     {
         return Ok(super::finished::record(visit, id, found));
     }
-    let details = details?;
+    let details = details.map_err(Trouble::Refused)?;
     let how_trashed = visit.console.member.how_trashed(&details.job).await;
     let body = &details.body.0;
     let (view, text) = match visit.fields.filled("view") {

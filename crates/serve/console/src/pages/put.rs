@@ -211,12 +211,12 @@ fn keep_untouched(
         && fields.filled("kick").is_none()
     {
         let why = "Not saved: the job was buried while you were editing it. Saving again kicks it.";
-        return Err(Trouble::Refused(why.to_owned()));
+        return Err(Trouble::refused(why));
     }
     if !fields.is_edited("tube") {
         if is_trash(&job.tube) && !is_trash(&request.tube) {
             let why = "Not saved: the job was deleted while you were editing it. Move it out of the trash first.";
-            return Err(Trouble::Refused(why.to_owned()));
+            return Err(Trouble::refused(why));
         }
         request.tube.clone_from(&job.tube);
     }

@@ -12,7 +12,6 @@ use crate::reply::{Answer, ok, page, see_other};
 use crate::state::Visit;
 use crate::words;
 use beanpole_admin::inheritance::{self, SourcedRule};
-use beanpole_admin::is_uncertain;
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
 use beanpole_protocol::{OFF, TubeRule, canonical_rule, rule_name};
 
@@ -158,7 +157,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
         change.values.iter().map(|(key, value)| format!("{}={value:?}", rule_name(key))).collect();
     let what = format!("set rules for {}: {}", change.pattern, values.join(" "));
     member.change_rules(change).await.map_err(|trouble| match trouble {
-        Trouble::Refused(reason) if !is_uncertain(&reason) => refused(fields, &reason),
+        Trouble::Refused(ref why) if !trouble.is_uncertain() => refused(fields, &why.reason),
         trouble => trouble.into(),
     })?;
     visit.note(visit.action(what));
@@ -212,7 +211,7 @@ fn refused(fields: &Fields, reason: &str) -> Failure {
     };
     match RULES.into_iter().map(|(key, ..)| key).find(is_named) {
         Some(key) => BadField::new(key, labelled(reason)).into(),
-        None => Trouble::Refused(labelled(reason)).into(),
+        None => Trouble::refused(labelled(reason)).into(),
     }
 }
 

@@ -100,7 +100,7 @@ pub(super) async fn preview(
 ) -> Result<TubesPage, Failure> {
     let (view, limit) = (PoolView::TubesOf(pool.to_owned()), NonZeroUsize::new(PREVIEW_MAX));
     let request = TubesRequest { sort, limit, ..TubesRequest::default() };
-    Ok(visit.console.member.pooled_tubes(request, Some(view)).await?)
+    Ok(visit.console.member.tubes(TubesRequest { pools: Some(view), ..request }).await?)
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
@@ -120,7 +120,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         after: after.clone(),
         ..TubesRequest::default()
     };
-    let found = visit.console.member.pooled_tubes(request, pools).await?;
+    let found = visit.console.member.tubes(TubesRequest { pools, ..request }).await?;
     let opened = match found.tubes.iter().any(|tube| tube.name == open && tube.pool_tubes.is_some())
     {
         true => {

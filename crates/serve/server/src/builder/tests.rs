@@ -82,7 +82,10 @@ async fn a_new_member_starts_without_a_quorum_and_is_ready_once_it_has_a_cluster
     let mut server = member().start().await.unwrap();
     assert!(server.member_address().is_some_and(|address| !address.ends_with(":0")));
     assert!(server.until_ready().now_or_never().is_none());
-    assert!(matches!(server.administrator().execute(Request::Init).await, Reply::Done { .. }));
+    assert!(matches!(
+        server.administrator().execute(Request::Init { addresses: Vec::new() }).await,
+        Reply::Done { .. }
+    ));
     server.until_ready().await.unwrap();
     assert_eq!(ask(&server, "put 0 0 60 2\r\nhi\r\n").await, "INSERTED 1\r\n");
     server.stop().await.unwrap();

@@ -136,8 +136,7 @@ impl Waiting {
 impl Administrator for Waiting {
     fn execute(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>> {
         let reply = match request {
-            Request::Init => return Box::pin(self.init(Vec::new())),
-            Request::InitWith { addresses } => return Box::pin(self.init(addresses)),
+            Request::Init { addresses } => return Box::pin(self.init(addresses)),
             Request::Status => Reply::Status(ClusterStatus {
                 phase: PHASE_WAITING.to_owned(),
                 advice: Some(self.advice()),

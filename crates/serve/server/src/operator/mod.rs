@@ -87,10 +87,7 @@ impl Delegate for Operator {
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
         Box::pin(async move {
             match request {
-                Request::ChangeJobs(change) => self.change_jobs(change, None).await,
-                Request::ChangeJobsBy { step, operator } => {
-                    self.change_jobs(step, Some(operator)).await
-                }
+                Request::ChangeJobs(change) => self.change_jobs(change).await,
                 Request::Share(request) => self.share(request.clone()).await,
                 Request::Access(request) => self.change_access(request).await,
                 Request::Rotation(request) => self.rotation_for_member(request).await,
@@ -199,12 +196,8 @@ impl Operator {
             }
             Request::Stats { tubes } => self.stats(&tubes, visible)?,
             Request::Waits => self.longest_waits(visible).await,
-            Request::Tubes(request) => self.tubes(&request, None, visible).await?,
-            Request::PooledTubes { request, view } => {
-                self.tubes(&request, Some(&view), visible).await?
-            }
-            Request::Jobs(request) => self.jobs(&request, false, visible).await?,
-            Request::NewestJobs(request) => self.jobs(&request, true, visible).await?,
+            Request::Tubes(request) => self.tubes(&request, visible).await?,
+            Request::Jobs(request) => self.jobs(&request, visible).await?,
             Request::Job(request) => self.job(request, visible).await,
             Request::Workers => self.workers(visible).await,
             Request::Finished(request) => Reply::Finished(self.finished(request, visible).await?),
@@ -251,22 +244,17 @@ impl Operator {
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
                 ))
             }
-            Request::ChangeJobs(_)
-            | Request::ChangeJobsBy { .. }
-            | Request::Put(_)
-            | Request::Staging(_)
+            Request::ChangeJobs(_) | Request::Put(_) | Request::Staging(_)
                 if self.server.awaits_peers() =>
             {
                 Reply::refused(
                     "jobs cannot be changed until a second peer joins this restored member: start the others empty",
                 )
             }
-            Request::ChangeJobsBy { step, operator } => {
-                self.ask_for_change(Request::ChangeJobs(step), Some(operator)).await?
-            }
-            Request::ChangeJobs(_) | Request::Put(_) | Request::Pause(_) | Request::ChangeRules(_) => {
-                self.ask_for_change(request, None).await?
-            }
+            Request::ChangeJobs(_)
+            | Request::Put(_)
+            | Request::Pause(_)
+            | Request::ChangeRules(_) => self.ask_for_change(request).await?,
             Request::Staging(request) => self.staging(request).await?,
             other => self.member.administer(other).await,
         })

@@ -16,9 +16,3 @@ pub use crate::damage::{Standing, UnreadableJobs};
 pub use bodies::BodyPlace;
 pub use download::{CopyError, Donor, Download, Offer};
 pub use unopened::Unopened;
-
-/// Ends the refusal of a backup by a member that will have intact files again without a person.
-pub const REPAIR_UNDER_WAY: &str = "It is repairing itself: retry in a few minutes";
-
-/// Ends that refusal if the member cannot repair itself.
-pub const REPAIR_BLOCKED: &str = "`beanpole cluster status` says what to do";

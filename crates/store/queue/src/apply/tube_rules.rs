@@ -57,8 +57,6 @@ impl Queue {
         self.rule_book.rules()
     }
 
-
-
     /// The most specific pattern that matches a tube.
     pub fn pattern_of(&self, tube: &TubeName) -> Option<&TubePattern> {
         self.rule_book.pattern_of(tube)

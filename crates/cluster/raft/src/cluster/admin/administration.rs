@@ -31,7 +31,7 @@ impl Cluster {
     /// Answers a request about the cluster.
     pub(super) async fn administer(self: &Arc<Self>, request: Request) -> Reply {
         let reply = match request {
-            Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),
+            Request::Init { .. } => return Reply::refused(self.init_refusal()),
             Request::Status => return Reply::Status(self.status().await),
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
@@ -171,7 +171,11 @@ impl Cluster {
             true => Refusal::LeaderSilent(leader),
             false => Refusal::Uncertain,
         };
-        let body = beanpole_json::encode_request(request).map_err(|_| silent())?;
+        let twin = beanpole_json::encode_twin(request).map_err(|_| silent())?;
+        let body = match twin.filter(|_| self.level() < Level::REQUEST_FIELDS) {
+            Some(twin) => twin,
+            None => beanpole_json::encode_request(request).map_err(|_| silent())?,
+        };
         let answer = match request {
             // Use a pooled link: between distant members, opening a new one takes longer than the
             // timeout.

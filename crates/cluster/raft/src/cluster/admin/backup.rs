@@ -9,7 +9,6 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::early::Scope;
 use beanpole_datadir::DataFile;
-use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
 /// How long one request waits for the checkpoint. For a large one, the caller repeats the request.
@@ -81,13 +80,11 @@ impl Cluster {
         if damage.verify(files).await {
             return Ok(());
         }
-        let cause = damage.main_error().unwrap_or_default();
-        let outlook =
-            if self.repair.obstacle.lock().is_some() { REPAIR_BLOCKED } else { REPAIR_UNDER_WAY };
-        Err(Refusal::Request(format!(
-            "member {} has a damaged file ({cause}). {outlook}",
-            self.member()
-        )))
+        let (member, cause) = (self.member(), damage.main_error().unwrap_or_default());
+        Err(match self.repair.obstacle.lock().is_some() {
+            true => Refusal::RepairBlocked { member, cause },
+            false => Refusal::Repairing { member, cause },
+        })
     }
 
     /// The index that covers every acknowledged change, and whether a quorum confirmed it. Without

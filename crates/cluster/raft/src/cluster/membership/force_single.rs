@@ -88,9 +88,7 @@ impl Cluster {
         };
         self.ask_leader_patiently(&rest, true).await.map_err(|refusal| match refusal {
             Refusal::CatchingUp { .. } => refusal,
-            _ => Refusal::Request(format!(
-                "member {lost} was permanently removed, but the rest of the change failed: {refusal}"
-            )),
+            _ => Refusal::OnlyRemoved { lost, rest: Box::new(refusal) },
         })
     }
 

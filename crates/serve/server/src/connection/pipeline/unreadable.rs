@@ -9,11 +9,7 @@ use crate::context::LocalCounters;
 
 impl Pipeline {
     /// Handles [`Outcome::Unreadable`](beanpole_queue::Outcome::Unreadable). Returns the ops that follow from it.
-    pub(super) fn pass_over(
-        &mut self,
-        job: JobId,
-        local: &LocalCounters,
-    ) -> Vec<Op> {
+    pub(super) fn pass_over(&mut self, job: JobId, local: &LocalCounters) -> Vec<Op> {
         let place = self.in_front().count();
         let Some(Pending::Op(op)) = self.pending.get_mut(place) else {
             unreachable!("an outcome belongs to the first op: {job:?}");

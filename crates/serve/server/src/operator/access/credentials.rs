@@ -12,6 +12,7 @@ mod tests;
 use self::draft::{Draft, credential};
 use beanpole_protocol::admin::AccessRequest;
 use beanpole_queue::{CredentialBook, CredentialKind, CredentialsChange, TokenRecord};
+use beanpole_raft::Refusal;
 
 pub(in crate::operator) use self::draft::{
     FLEET_ENTRIES_MAX, Facts, RECORDS_PER_LIMIT, idle_of, is_issuer, is_stale, uses_left,
@@ -22,12 +23,12 @@ pub(in crate::operator) use self::permissions::{
 pub(in crate::operator) use self::revocation::{nothing_to_revoke, revocation};
 
 /// The change for a request, and the name of the entry that it is about. A request that has been carried out already
-/// needs no entries. The error is for people.
+/// needs no entries.
 pub(in crate::operator) fn decide(
     book: &CredentialBook,
     request: &AccessRequest,
     facts: &Facts<'_>,
-) -> Result<(CredentialsChange, String), String> {
+) -> Result<(CredentialsChange, String), Refusal> {
     let mut draft = Draft::new(book, facts);
     let name = match request {
         AccessRequest::NewToken { name, hash, allow } => {
@@ -56,7 +57,7 @@ pub(in crate::operator) fn decide(
             draft.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
             String::new()
         }
-        _ => return Err("this request changes nothing".to_owned()),
+        _ => return Err(Refusal::Request("this request changes nothing".to_owned())),
     };
     Ok((draft.into_change(), name))
 }

@@ -149,7 +149,7 @@ impl Operator {
             issuer_in_file: &|name| self.names()?.issuer_in_file(name),
             derived_hash: &|name| self.derived_secret(name).ok().map(|it| hash(&it.0)),
         };
-        decide(book, request, &facts).map_err(Refusal::Request)
+        decide(book, request, &facts)
     }
 
     /// The secret of the renewable invitation `name`. It is derived, because the log holds no secrets.
@@ -323,7 +323,7 @@ pub(in crate::operator) fn is_declared_name(name: &str) -> bool {
 /// The change may still be committed, so the host has to keep its claim.
 fn under_way(reply: Reply) -> Reply {
     match reply {
-        Reply::Refused { reason, .. } => Reply::Refused { reason, is_under_way: true },
+        Reply::Refused { reason, kind, .. } => Reply::Refused { reason, is_under_way: true, kind },
         other => other,
     }
 }

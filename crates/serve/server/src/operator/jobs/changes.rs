@@ -47,7 +47,6 @@ impl Operator {
     pub(in crate::operator) async fn ask_for_change(
         &self,
         mut request: Request,
-        operator: Option<String>,
     ) -> Result<Reply, Refusal> {
         if let Request::ChangeJobs(step) = &mut request
             && step.after.is_none()
@@ -58,21 +57,16 @@ impl Operator {
                 other => return Ok(other),
             }
         }
-        let is_repeatable = is_repeatable(&request);
-        let request = match (request, operator) {
-            (Request::ChangeJobs(step), Some(operator)) => Request::ChangeJobsBy { step, operator },
-            (request, _) => request,
-        };
-        self.member.ask_leader(&request, is_repeatable).await
+        self.member.ask_leader(&request, is_repeatable(&request)).await
     }
 
     /// Changes the jobs of one step.
     pub(in crate::operator) async fn change_jobs(
         &self,
         request: &JobChangeRequest,
-        operator: Option<&str>,
     ) -> Result<Reply, Refusal> {
         let JobChangeRequest { selection, change, after, limit, .. } = request;
+        let operator = request.operator.as_deref();
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
         let states = changed_states(change, &selection.states);

@@ -11,7 +11,7 @@ use crate::operator::visible::Visible;
 use beanpole_admin::{JobArguments, PARSED_BODY_BYTES_MAX, job_class};
 use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
-    JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, Reply,
+    JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, RefusalKind, Reply,
 };
 use beanpole_queue::{BodySearch, Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
 use beanpole_raft::Refusal;
@@ -46,13 +46,12 @@ impl Operator {
     pub(in crate::operator) async fn jobs(
         &self,
         request: &JobsRequest,
-        is_newest_first: bool,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
-        let JobsRequest { selection, sort, after, limit } = request;
+        let JobsRequest { selection, sort, after, limit, .. } = request;
         let length = page_length(*limit);
         let (ids, looked_at, next) = match sort {
-            JobSort::Queue if !is_newest_first => {
+            JobSort::Queue if !request.is_newest_first => {
                 let mut walk = self.begin_visible_walk(selection, after.as_deref(), visible)?;
                 let mut ids = Vec::new();
                 let take = |_: &Queue, id, _: &Job| {
@@ -65,7 +64,7 @@ impl Operator {
                 self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
-            _ => self.sorted_page(request, is_newest_first, visible, length).await?,
+            _ => self.sorted_page(request, visible, length).await?,
         };
         let mut jobs = self.statuses(&ids, selection).await;
         // A job can move between the walk and the reading of its body.
@@ -123,7 +122,6 @@ impl Operator {
     async fn sorted_page(
         &self,
         request: &JobsRequest,
-        is_newest_first: bool,
         visible: &Visible,
         length: usize,
     ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
@@ -131,7 +129,7 @@ impl Operator {
         let after = after.as_deref().map(place_of).transpose()?;
         let mut first: BTreeMap<Place, JobId> = BTreeMap::new();
         let mut take = |queue: &Queue, id, job: &Job| {
-            let place = if is_newest_first {
+            let place = if request.is_newest_first {
                 newest_first(queue, id, job)
             } else {
                 job.place_by(id, *sort)
@@ -145,7 +143,7 @@ impl Operator {
             }
             Take::Taken
         };
-        let limit = if is_newest_first { NEWEST_TIMEOUT } else { SORT_TIMEOUT };
+        let limit = if request.is_newest_first { NEWEST_TIMEOUT } else { SORT_TIMEOUT };
         let (end, mut looked_at) = (self.member.now().after(limit), 0);
         for tubes in self.tubes_to_walk(selection, visible).await? {
             let part = JobSelection { tubes, ..selection.clone() };
@@ -197,7 +195,8 @@ impl Operator {
     pub(in crate::operator) async fn job(&self, request: JobRequest, visible: &Visible) -> Reply {
         let details = |queue: &Queue, now| {
             let id = JobId(request.id);
-            let missing = || Reply::refused(format!("there is no job {}", request.id));
+            let missing =
+                || Reply::refused_as(RefusalKind::NoJob, format!("there is no job {}", request.id));
             let Some(job) = queue.find_job(id) else { return missing() };
             let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
             // The first piece verifies the checksum of the whole body for the later ones.

@@ -54,8 +54,12 @@ impl Operator {
             (true, true) if is_unknown => format!(
                 ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
             ),
-            (false, true) if covers_new => format!(", and the pause of a pattern no longer covers {pattern}"),
-            (false, false) if covers_new => format!(", and new tubes that match {pattern} are not paused"),
+            (false, true) if covers_new => {
+                format!(", and the pause of a pattern no longer covers {pattern}")
+            }
+            (false, false) if covers_new => {
+                format!(", and new tubes that match {pattern} are not paused")
+            }
             _ => String::new(),
         };
         let warning = (shortened > 0)

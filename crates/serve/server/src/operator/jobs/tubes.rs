@@ -43,7 +43,6 @@ impl Operator {
     pub(in crate::operator) async fn tubes(
         &self,
         request: &TubesRequest,
-        pools: Option<&PoolView>,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
         let folded =
@@ -52,8 +51,9 @@ impl Operator {
         let pattern = pattern_of(if folded.is_some() { "*" } else { &request.pattern })?;
         let length = page_length(request.limit);
         let after = request.after.as_deref().map(rank_of).transpose()?;
-        let mut listing =
-            self.member.read(|queue, _| Listing::new(queue, &pattern, visible, pools));
+        let mut listing = self
+            .member
+            .read(|queue, _| Listing::new(queue, &pattern, visible, request.pools.as_ref()));
         listing.caseless = folded;
         let (mut matching, mut paused) = (0, Vec::new());
         if after.is_none() {

@@ -26,8 +26,8 @@ use crate::context::{CHANNEL_BYTES, Client, Contact, ListPass, ReadContext, Serv
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome,
-    Queue, TokenHash, Turn,
+    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
+    TokenHash, Turn,
 };
 use beanpole_raft::ReadId;
 use beanpole_system::simulated::reached;

@@ -4,8 +4,9 @@ use super::draft::{
     Draft, check_name, credential, invitations, is_host_of, is_open, taken, uses_left,
 };
 use crate::access::hash_of;
-use beanpole_protocol::admin::{Invitation, Revocation};
+use beanpole_protocol::admin::Invitation;
 use beanpole_queue::{Credential, CredentialKind, InvitationRecord, TokenRecord};
+use beanpole_raft::Refusal;
 
 /// The most uses of an invitation, and its longest validity in seconds.
 const USES_MAX: u32 = 100;
@@ -99,15 +100,15 @@ fn token_name(client: &str, number: u32) -> String {
 }
 
 /// Spends a use, unless this claim has done so. Returns the name of the host's token, which is empty for a member.
-pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<String, String> {
-    let claim = hash_of(claim).ok_or("invalid claim")?;
+pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<String, Refusal> {
+    let claim = hash_of(claim).ok_or_else(|| "invalid claim".to_owned())?;
     let found = draft.entries.get(name).and_then(|it| Some((it.clone(), it.invitation()?)));
     let (entry, mut record) = found
         .filter(|(_, record)| record.issuers.iter().all(|issuer| draft.is_issuer(issuer)))
         .ok_or_else(|| format!("the join token was revoked: {AGAIN}"))?;
     // Whoever has an old cluster secret can derive the secrets of that time.
     if record.is_renewable && (draft.facts.derived_hash)(name) != Some(entry.hash) {
-        return Err(format!("the join token is older than the cluster's keys: {AGAIN}"));
+        return Err(format!("the join token is older than the cluster's keys: {AGAIN}").into());
     }
     let is_own = |token: &String, it: &Credential| {
         it.hash == claim
@@ -117,14 +118,14 @@ pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<S
         return Ok(token.clone());
     }
     if record.claims.contains(&claim) {
-        let revoked = |_| Err(format!("{}: {AGAIN}", Revocation::HOST_REFUSAL));
+        let revoked = |_| Err(Refusal::HostRevoked { way_on: AGAIN });
         return record.client.map_or(Ok(String::new()), revoked);
     }
     if draft.facts.now >= record.expires_at {
-        return Err(format!("the join token has expired: {AGAIN}"));
+        return Err(format!("the join token has expired: {AGAIN}").into());
     }
     if uses_left(&record) == Some(0) {
-        return Err(format!("the join token has been used up by other hosts: {AGAIN}"));
+        return Err(format!("the join token has been used up by other hosts: {AGAIN}").into());
     }
     let token = record.client.clone().map(|client| next_name(draft, &client, &mut record));
     if record.idle_seconds.is_none() {

@@ -52,7 +52,7 @@ impl Leader {
             issuer_in_file,
             derived_hash,
         };
-        let (change, name) = decide(&self.book, &request, &facts)?;
+        let (change, name) = decide(&self.book, &request, &facts).map_err(|it| it.to_string())?;
         self.book = self.book.after(&change).expect("the queue accepts it");
         if self.level < Level::CREDENTIAL_ISSUERS {
             self.book

@@ -34,7 +34,8 @@ use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{
-    self, AccessReply, Administrator, MetricsReply, PHASE_SERVING, Reply, Request, SetupReply,
+    self, AccessReply, Administrator, MetricsReply, PHASE_SERVING, RefusalKind, Reply, Request,
+    SetupReply,
 };
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
@@ -142,7 +143,7 @@ impl Remote {
             }
             None if !is_known => {
                 let reason = CertificateRefusal::Unknown.to_string();
-                let reply = Reply::Refused { reason, is_under_way: true };
+                let reply = Reply::Refused { reason, is_under_way: true, kind: RefusalKind::Other };
                 return write_reply(&mut stream, &reply).await.ok();
             }
             None => {
@@ -302,7 +303,7 @@ impl Administrator for Caller {
                         "admin request refused: {why}"
                     );
                 }
-                Reply::refused(format!("permission denied: {why}"))
+                Reply::refused_as(RefusalKind::Denied, format!("permission denied: {why}"))
             })
         })
     }

@@ -80,8 +80,8 @@ pub(super) fn sign(request: &mut Request, caller: &str) {
     if let Request::Rotation(RotationRequest::Follow { name, .. }) = request {
         caller.clone_into(name);
     }
-    if let Request::ChangeJobs(step) | Request::ChangeJobsBy { step, .. } = request {
-        *request = Request::ChangeJobsBy { step: step.clone(), operator: caller.to_owned() };
+    if let Request::ChangeJobs(step) = request {
+        step.operator = Some(caller.to_owned());
     }
     let Request::Access(request) = request else { return };
     match request {
