@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use crate::check::Verdict;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Fault, FaultState, Line};
-use crate::operations::{Admin, expect_hidden_rule, set_hidden_rule};
+use crate::operations::{Admin, expect_kept_rules, set_kept_rules};
 use beanpole_testbed::{Agent, Cluster, Random, run};
 
 use super::agents::cli;
@@ -129,7 +129,7 @@ impl Fleet {
         let mut steps = steps.iter();
         self.administer()?;
         let mut client = stage.agents.operator_client()?;
-        set_hidden_rule(&mut cli(&self.released, &stage.subject), &mut client)?;
+        set_kept_rules(&mut cli(&self.released, &stage.subject), &mut client)?;
         self.measure_failovers(stage, "old cluster")?;
         // One for each mixed state.
         let mut failovers = [Kind::Kill, Kind::Freeze]
@@ -165,7 +165,7 @@ impl Fleet {
             ensure!(!(is_mixed && has_risen), "the level has risen while a member is older");
         }
         self.judge_level(stage)?;
-        expect_hidden_rule(&mut cli(&self.current, &stage.subject), &mut client)?;
+        expect_kept_rules(&mut cli(&self.current, &stage.subject), &mut client)?;
         self.administer()?;
         self.measure_failovers(stage, "new cluster")?;
         self.add_host(stage)

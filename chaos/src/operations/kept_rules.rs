@@ -1,4 +1,4 @@
-//! Checks that tubes keep their rules when the level rises to 7, from which a tube inherits what its pattern does not set.
+//! Checks that tubes keep their rules and exemptions through an upgrade.
 
 use anyhow::{Result, ensure};
 
@@ -8,22 +8,22 @@ use beanpole_testbed::Client;
 
 /// Only the broad pattern matches it.
 const LIMITED: &str = "ops.rise.limited";
-/// It has a pattern of its own, which hides the broad one at level 6.
+/// It has a pattern of its own, which turns the broad rule off.
 const EXEMPT: &str = "ops.rise.exempt";
-/// It gets the same pattern after the rise.
+/// It gets a pattern of its own after the rise, and inherits the broad rule.
 const LATER: &str = "ops.rise.later";
 
 const OWN_RULE: &str = "max_failures=5";
 
-/// Sets the rules with a command of level 6. `client` is connected to an agent.
-pub(crate) fn set_hidden_rule(cli: &mut Cli, client: &mut Client) -> Result<()> {
+/// Sets the rules with a command of the last release. `client` is connected to an agent.
+pub(crate) fn set_kept_rules(cli: &mut Cli, client: &mut Client) -> Result<()> {
     cli.tube("set ops.rise.* max_jobs=1")?;
-    cli.tube(&format!("set {EXEMPT} {OWN_RULE}"))?;
+    cli.tube(&format!("set {EXEMPT} {OWN_RULE} max_jobs=off"))?;
     expect_limits(cli, client, &[(LIMITED, true), (EXEMPT, false)])
 }
 
-/// After the rise, the rule must still be hidden. A new pattern does not hide it, which shows that rules are inherited.
-pub(crate) fn expect_hidden_rule(cli: &mut Cli, client: &mut Client) -> Result<()> {
+/// Checks the rules after the level has risen.
+pub(crate) fn expect_kept_rules(cli: &mut Cli, client: &mut Client) -> Result<()> {
     cli.tube(&format!("set {LATER} {OWN_RULE}"))?;
     expect_limits(cli, client, &[(LIMITED, true), (EXEMPT, false), (LATER, true)])
 }
