@@ -43,6 +43,8 @@ enum Filler {
     Stops,
     /// It is endless, but its file is removed once the queue is blocked.
     Removed,
+    /// It stops when the disk is full. Its file is removed once the queue is blocked, or the workers begin to delete.
+    Brief,
 }
 
 /// Its releases write about 25 MB of log.
@@ -79,11 +81,17 @@ const SEGMENTS: Work =
     Work { name: "segments", flags: &["-s", "1M"], releases: (0, 0), ..RELEASES };
 
 /// ZFS needs free space even to overwrite a file, so an endless filler can block the queue. A full `zfs-fuse` also takes seconds
-/// for a write, so there are few batches, but none so large that it takes many writes.
-fn on_zfs(work: Work) -> [Work; 2] {
+/// for a write, so there are few batches, but none so large that it takes many writes. With a large state, one fsync
+/// can take over a minute. Then it only holds that no job is lost, and that the workers finish when there is space.
+fn on_zfs(work: Work) -> Vec<Work> {
     let batch = (work.jobs / 20).min(2_000_000 / work.body_bytes);
     let few = Work { batch, releases: (5, 200), kills: 2, filled_from: 96, ..work };
-    [Work { filler: Filler::Stops, ..few }, Work { filler: Filler::Removed, ..few }]
+    let fillers = if work.name == LARGE.name {
+        &[Filler::Brief][..]
+    } else {
+        &[Filler::Stops, Filler::Removed]
+    };
+    fillers.iter().map(|&filler| Work { filler, ..few }).collect()
 }
 
 #[test]
@@ -97,7 +105,7 @@ fn workers_finish_all_jobs_while_another_program_keeps_the_disk_full() {
     let kinds = [(SMALL, 1), (SMALL, 3), (large, 1), (large, 3)];
     let cases = kinds.into_iter().flat_map(|kind| FileSystem::ALL.map(|it| (it, kind)));
     let cases = cases.flat_map(|(file_system, (work, members))| {
-        let works = if file_system == FileSystem::Zfs { on_zfs(work).to_vec() } else { vec![work] };
+        let works = if file_system == FileSystem::Zfs { on_zfs(work) } else { vec![work] };
         works.into_iter().map(move |work| (file_system, (work, members)))
     });
     let cases = cases.chain([RELEASES, SEGMENTS].map(|work| (FileSystem::Ext4, (work, 1))));
@@ -140,7 +148,7 @@ fn play(worker: &mut Worker, work: Work) -> Result<String, String> {
     let is_gradual = work.filler == Filler::Endless && (random.once_in(2) || work.kills == 0);
     let killed_at = BTreeSet::from_iter((0..work.kills).map(|_| random.index(2 * puts + releases)));
     let mut accepted = 0;
-    worker.may_free_disks = work.filler == Filler::Removed;
+    worker.may_free_disks = matches!(work.filler, Filler::Removed | Filler::Brief);
     for step in 0.. {
         if step == filled_at {
             fill(&worker.servers, work.filler, is_gradual)?;
@@ -148,6 +156,9 @@ fn play(worker: &mut Worker, work: Work) -> Result<String, String> {
         // A quick worker would be done before a gradual filler.
         if is_gradual && step == filled_at.max(puts) {
             wait("the disks are not full", || Ok(are_full(&worker.servers)))?;
+        }
+        if work.filler == Filler::Brief && step == puts + releases {
+            worker.servers.disks().try_for_each(|disk| disk.drain())?;
         }
         worker.must_kill |= killed_at.contains(&step);
         match step {
@@ -176,7 +187,7 @@ fn fill(servers: &Servers, filler: Filler, is_gradual: bool) -> Result<(), Strin
         if !is_gradual {
             disk.fill()?;
         }
-        if filler != Filler::Stops {
+        if matches!(filler, Filler::Endless | Filler::Removed) {
             disk.keep_filling(FILLED_BYTES_PER_SECOND);
         }
     }
