@@ -15,9 +15,6 @@ pub(crate) struct Lock(File);
 
 /// Waits until no other test runs that keeps the machine busy, or that a busy machine would disturb. The caller has to
 /// keep the lock until its test is over.
-///
-/// A long test that calls this also belongs in the group `alone` of `.config/nextest.toml`. Otherwise it would wait here,
-/// in the place of a test that could run.
 pub(crate) fn alone() -> Lock {
     lock("alone")
 }
