@@ -8,3 +8,4 @@ mod operator_tests;
 mod replacement_tests;
 mod scene;
 mod stranger_tests;
+mod upgrade_tests;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{Left, NEWEST, format_of, left, place_last_release};
+use super::{Left, NEWEST, format_of, left, place_release};
 use crate::support::{
     Cluster, ClusterOptions, Machine, PATIENCE, Process, Server, ServerOptions, Target,
     cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
@@ -108,7 +108,7 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
 /// A host whose member has the queue of a single server of the last release.
 fn upgraded_host() -> Machine {
     let host = Machine::new();
-    place_last_release("pools", &host.data());
+    place_release(RELEASED, "pools", &host.data());
     host
 }
 
@@ -219,22 +219,11 @@ fn a_single_server_waits_for_a_day_or_for_the_command() {
 }
 
 #[test]
-fn the_rise_to_the_floor_keeps_the_rules_of_each_tube() {
+fn new_patterns_inherit_rules_after_the_rise_to_the_floor() {
     let left = Left::of_format(6, "hidden");
-    let mut server = left.single();
+    let _server = left.single();
     let run = |line: &str| run_to_end(&mut left.command(line)).unwrap();
-    let values = |tube: &str| {
-        let shown = run(&format!("tube show {tube} --json")).stdout;
-        serde_json::from_str::<Value>(&shown).unwrap()["rules"][0]["values"].take()
-    };
-    let tubes = ["late", "late-news", "late-mail", "late-video", "late-news.europe"];
-    let mut expected = tubes.map(|tube| left.answers().recorded_rules(tube));
-    for limited in &mut expected[2..] {
-        limited["overrun"] = json!("10m");
-    }
-    assert_eq!(tubes.map(values), expected);
-    server.restart();
-    assert_eq!(tubes.map(values), expected);
     assert_eq!(run("tube set new max_jobs=off").code, Some(0));
-    assert_eq!(values("new"), json!({"max_failures": "1"}));
+    let shown: Value = serde_json::from_str(&run("tube show new --json").stdout).unwrap();
+    assert_eq!(shown["rules"][0]["values"], json!({"max_failures": "1"}));
 }

@@ -200,9 +200,9 @@ impl Left {
     }
 }
 
-/// Creates `data` with the queue of a single server of the last release, whose level has yet to rise.
-pub(crate) fn place_last_release(scene: &str, data: &Path) {
-    let left = Left::of_format(NEWEST - 1, scene);
+/// Creates `data` with the queue of a single server of an earlier release, whose level has yet to rise.
+pub(crate) fn place_release(format: u32, scene: &str, data: &Path) {
+    let left = Left::of_format(format, scene);
     let moved = fs::create_dir_all(data).and_then(|()| fs::rename(left.data(1), data));
     moved.expect("both are temporary");
 }

@@ -41,7 +41,7 @@ fn requests_are_those_that_releases_send() {
         },
         "jobs": Request::Jobs(_) => {
             let after = Some("900:7".into());
-            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, limit: None })
+            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, ..JobsRequest::default() })
         },
         "job": Request::Job(_) => Request::Job(JobRequest { id: 7, offset: 32_768 }),
         "workers": Request::Workers => Request::Workers,
@@ -52,6 +52,7 @@ fn requests_are_those_that_releases_send() {
                 after: Some("ready:5:7:900:mail".into()),
                 is_first: false,
                 limit: None,
+                operator: None,
             })
         },
         "put": Request::Put(_) => {

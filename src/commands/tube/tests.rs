@@ -264,6 +264,7 @@ fn changes_go_on_step_by_step_until_no_job_is_left() {
             is_first: false,
             selection,
             limit: None,
+            operator: None,
         }) => {
             assert_eq!((to.as_str(), &selection.states[..]), ("sms", &[JobState::Buried][..]));
             after.clone()

@@ -167,12 +167,11 @@ fn describe_second_member(first: &Machine, token: &str, surface: &mut Surface) {
     }
 }
 
-/// Only before level 7 does a pattern hide these rules.
+/// A new pattern hides the rules that are not inherited.
 fn describe_hidden_rules(surface: &mut Surface) {
     let host = Machine::new();
-    crate::released::place_last_release("pools", &host.data());
     let _server = host.create("");
-    host.output(&format!("tube set mail* max_failures=1 dead_letter=failed {MEMBER}"));
+    host.output(&format!("tube set mail* expire=1h {MEMBER}"));
     let command = "tube set mail backoff=1s";
     describe(command, &host.run(&format!("{command} {MEMBER} --json")), surface);
 }

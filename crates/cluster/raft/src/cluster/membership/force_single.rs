@@ -88,7 +88,7 @@ impl Cluster {
         };
         self.ask_leader_patiently(&rest, true).await.map_err(|refusal| match refusal {
             Refusal::CatchingUp { .. } => refusal,
-            _ => Refusal::OnlyRemoved { lost, rest: Box::new(refusal) },
+            _ => Refusal::OnlyRemoved { lost: *lost, rest: Box::new(refusal) },
         })
     }
 

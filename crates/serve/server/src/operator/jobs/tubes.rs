@@ -88,7 +88,7 @@ impl Operator {
             self.member
                 .tube_times(|times| rows.map(|row| row.into_status(queue, times, now)).collect())
         });
-        if tubes.is_empty() && after.is_none() && pools == Some(&PoolView::Folded) {
+        if tubes.is_empty() && after.is_none() && request.pools == Some(PoolView::Folded) {
             tubes.extend(self.dropped_tube(&listing));
         }
         Ok(Reply::Tubes(TubesPage { tubes, matching, paused, next }))
