@@ -3,10 +3,10 @@
 
     make.py PROGRAM FOLDER [SCENE ..]
 
-makes FOLDER (say `format-6`) with an archive for each scene, and beside it what PROGRAM itself says
+makes FOLDER (say `format-7`) with an archive for each scene, and beside it what PROGRAM itself says
 of a copy of it: a transcript (SCENE.txt), answers to commands (SCENE.json), or both. An archive is
 written once, by the release that its folder is named after, and never again: nobody's data is
-written anew either. PROGRAM must be 0.6.0 or later, libfaketime, strace and tzdata must be
+written anew either. PROGRAM must be 0.7.0 or later, libfaketime, strace and tzdata must be
 installed, and `unshare --map-root-user --mount` must be allowed. Do not run the tests meanwhile,
 because they use the same addresses.
 
@@ -28,6 +28,8 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 
 from generator import (
+    action_scenes,
+    agent_scenes,
     declared_scenes,
     disk_scenes,
     history_scenes,
@@ -47,6 +49,8 @@ from generator.transcript import what_is_given_out, what_is_there
 SETTLES_WITHIN = 5
 # Stands for the directory of an archive in its configuration files. The tests know it too.
 ROOT = "@ROOT@"
+# A copy of a data directory does not need its spares. They are most of its size, so only these archives have them.
+SCENES_WITH_SPARES = ("spares", "full", "killed", "members")
 
 
 def record_queue(program, home, scene, stem):
@@ -77,11 +81,11 @@ def record_single(program, home, scene, stem, use: Callable[[Answers], None] = A
     server.kill()
 
 
-def record_cluster(program, home, scene, stem, use: Callable[[Answers], None] = Answers.use_created):
+def record_cluster(program, home, scene, stem, use: Callable[[Answers], None] = Answers.use_created, held: int = 0):
     secrets, members = scene(program, home), member_hosts(program, home)
     hosts = sorted(str(state.relative_to(home)) for state in home.glob("*/beanpole"))
     pack(home, hosts + [it for it in ("backup", "declaration") if (home / it).exists()], stem)
-    if scene is declared_scenes.declared:
+    if (home / "declaration").exists():
         declared_scenes.start_all(members, home)
     else:
         for member in members:
@@ -92,7 +96,7 @@ def record_cluster(program, home, scene, stem, use: Callable[[Answers], None] = 
     def connect():
         return Client(member_data(members[0]) / "client.sock")
 
-    settled(connect())
+    settled(connect(), held)
     answers = Answers(operated_scenes.remote_operator(program, home), connect, secrets)
     use(answers)
     stem.with_suffix(".json").write_text(answers.text())
@@ -123,15 +127,23 @@ SCENES = {
     overrun_scenes.abandoned: partial(record_single, use=Answers.count_failed_jobs),
     overrun_scenes.frozen: partial(record_cluster, use=Answers.look_at_jobs),
     pool_scenes.shared: partial(record_single, use=Answers.use_shared_pools),
-    pattern_scenes.hidden: partial(record_single, use=Answers.use_hidden_rules),
+    pool_scenes.timed: partial(record_single, use=Answers.use_timed_pools),
+    pattern_scenes.inherited: partial(record_single, use=Answers.use_inherited_rules),
+    declared_scenes.declared_rules: partial(record_cluster, use=Answers.use_declared_rules),
+    action_scenes.actions: partial(record_single, use=Answers.use_actions),
+    disk_scenes.spares: record_queue,
+    disk_scenes.unreadable: partial(record_single, use=Answers.use_unreadable),
+    disk_scenes.outdated: partial(record_cluster, use=Answers.use_repaired),
+    agent_scenes.shared_agents: partial(record_cluster, use=Answers.look_at_shared_agents),
+    agent_scenes.silent: partial(record_cluster, use=Answers.release_silent_jobs, held=3),
 }
 
 
-def settled(client):
-    """Waits until the jobs of lost connections have returned."""
+def settled(client, held: int = 0):
+    """Waits until the jobs of lost connections have returned. Silent agents keep the other `held` jobs."""
     time.sleep(SETTLES_WITHIN)
     field = "current-jobs-reserved"
-    wait_until("no job is reserved", lambda: client.fields("stats", field) == f"{field}=0")
+    wait_until(f"{held} jobs are reserved", lambda: client.fields("stats", field) == f"{field}={held}")
     return client
 
 
@@ -139,6 +151,8 @@ def pack(home, contents, stem):
     """Archives these paths below `home`, without sockets, owners and the path of `home` itself."""
 
     def portable(entry):
+        if Path(entry.name).name.startswith(("spare-", "blank-")) and stem.name not in SCENES_WITH_SPARES:
+            return None
         if entry.isfile():
             assert bytes(home) not in (home / entry.name).read_bytes(), f"{entry.name} has a path"
         entry.uid, entry.gid, entry.uname, entry.gname, entry.mtime = 0, 0, "", "", 0

@@ -6,16 +6,18 @@ A step is a command with its exit code and JSON, or a connection with the first 
 import json
 from typing import Any
 
-from .disk_scenes import COLD_JOBS, FILLERS
+from . import declared_scenes
+from .disk_scenes import COLD_JOBS, FILLERS, UNREADABLE_JOB
 from .operated_scenes import ZONES
-from .pattern_scenes import EFFECTS
-from .pool_scenes import BURST, SHOPS
+from .pattern_scenes import EFFECTS, PUTS, RELEASES
+from .pool_scenes import BURST, RUN_TIMES, SHARED_JOBS, SHOPS, TIMED_JOBS, TIMED_POOLS
 
 # Keys whose values depend on the time, on connections or on the directory.
 VARYING = {
     *("age", "time_left", "wait", "pause", "seconds_ago", "seconds_left", "next_in", "next_runs"),
     *("using", "watching", "waiting", "looked_at", "profile", "idle", "last_contact_seconds"),
 }
+NO_SCHEDULE = "schedule= schedule_zone= schedule_body= schedule_ttr="
 
 
 class Answers:
@@ -37,10 +39,10 @@ class Answers:
         self.steps.append({"converse": replies})
         client.close()
 
-    def take(self, tube: str, jobs_max: int, held: int = 0) -> None:
+    def take(self, tube: str, jobs_max: int, held: int = 0) -> list[int]:
         """Reserves and deletes jobs, and records their ids, until a reserve gets none.
 
-        The first `held` jobs stay reserved until the end.
+        The first `held` jobs stay reserved until the end, and their ids are returned.
         """
         client, exchanges, holding = self.connect(), [], []
 
@@ -61,6 +63,7 @@ class Answers:
             say(f"delete {job}")
         self.steps.append({"converse": exchanges})
         client.close()
+        return [int(job) for job in holding]
 
     def use_pools(self) -> None:
         """Reads the rules of `pool_scenes`, and sees each at work."""
@@ -87,18 +90,75 @@ class Answers:
             self.run(line)
 
     def use_shared_pools(self) -> None:
-        """The tubes of the jobs that stay reserved are passed over."""
+        """Empties each tube by its own name, because the restart has charged the pools with times that vary."""
         self.look_at_jobs()
-        for name in ZONES:
-            self.take(f"{name}-orders", 8, held=2)
+        for tube in [f"{name}-orders.{shop}" for name in ZONES for shop in SHOPS]:
+            self.take(tube, SHARED_JOBS)
 
-    def use_hidden_rules(self) -> None:
-        """Sees which `max_jobs` and `max_reserved` apply to the tubes of `pattern_scenes`, and to new ones."""
+    def use_timed_pools(self) -> None:
+        """Reserves all jobs of a pool before it deletes one.
+
+        A reserved job costs a fixed deposit, so the order follows from the stored accounts alone.
+        """
         self.look_at_jobs()
-        for tube in [it.format(name) for name in ZONES for it in (*EFFECTS, "{}.new", "{}-new")]:
+        tubes = {job["id"]: job["tube"] for job in self.steps[-1]["answer"]["jobs"]}
+        jobs = len(RUN_TIMES) * TIMED_JOBS
+        for pool in TIMED_POOLS:
+            turns = [tubes[job].removeprefix(f"{pool}.") for job in self.take(pool, jobs, held=jobs)]
+            assert len(turns) == jobs and turns[: turns.index("slow")].count("quick") == 2, turns
+
+    def use_inherited_rules(self) -> None:
+        """Sees which rules apply to the tubes of `pattern_scenes`."""
+        self.run("tube show", lambda answer: {"rules": answer["rules"]})
+        self.run("tube failed --summary")
+        for name in ZONES:
+            self.use_effects([it.format(name) for it in (*EFFECTS, "{}-keys.new")])
+            self.run(f"tube show {name}-report", lambda answer: {"rules": answer["rules"]})
+            for tube in [it.format(name) for it in RELEASES]:
+                for job in self.operator.run("tube", "jobs", tube, "--state", "ready")["jobs"]:
+                    self.converse(f"reserve-job {job['id']}", f"release {job['id']} 9 0")
+        self.run("tube failed --summary")
+        # Otherwise jobs would expire or be scheduled while all are taken out.
+        for name in ZONES:
+            for change in (f"{name}-old.* expire=", f"{name}-report {NO_SCHEDULE}"):
+                self.run(f"tube set {change}", lambda answer: {"reply": answer["reply"]})
+
+    def use_effects(self, tubes: list[str]) -> None:
+        """Reads the rules of each tube, and sees its `max_reserved`, `max_jobs` and `coalesce` at work."""
+        for tube in tubes:
             self.run(f"tube show {tube}", lambda answer: {"rules": answer["rules"]})
-            self.converse(f"use {tube}", *["put 9 0 600 3\r\nnew"] * 4)
+            self.converse(f"use {tube}", *["put 9 0 600 3\r\nnew"] * PUTS)
             self.take(tube, 3, held=3)
+
+    def use_actions(self) -> None:
+        """Reads the burial records of `action_scenes`, and puts into tubes that its pauses have not seen yet."""
+        self.look_at_jobs()
+        self.run("tube failed")
+        for name in ZONES:
+            for tube, jobs in (("newest", 0), ("exempt", 1)):
+                self.converse(f"use {name}-paused.{tube}", "put 9 0 600 3\r\nnew")
+                assert len(self.take(f"{name}-paused.{tube}", 1, held=1)) == jobs
+            self.run(f"tube resume {name}-paused.*", lambda answer: {"reply": answer["reply"]})
+        self.run("tube jobs * --sort id")
+
+    def use_unreadable(self) -> None:
+        """Fails to read the job that `disk_scenes` has damaged, and deletes it."""
+        self.look_at_jobs()
+        self.converse(f"peek {UNREADABLE_JOB}", f"peek {UNREADABLE_JOB + 1}")
+        assert [reply for _, reply in self.steps[-1]["converse"]] == ["INTERNAL_ERROR", "FOUND"]
+        self.run(f"tube clear --id {UNREADABLE_JOB} --yes")
+
+    def release_silent_jobs(self) -> None:
+        """Finds the jobs of the silent agents of `agent_scenes` still reserved, and releases them."""
+        self.look_at_jobs()
+        held = [str(job["id"]) for job in self.steps[-1]["answer"]["jobs"] if job["state"] == "reserved"]
+        self.run(f"tube release --id {','.join(held)} --yes")
+        self.run("tube jobs * --sort id")
+
+    def look_at_shared_agents(self) -> None:
+        self.look_at_members()
+        self.run("token list")
+        self.look_at_jobs()
 
     def use_repaired(self) -> None:
         """Takes the jobs of the file that `disk_scenes` has damaged."""
@@ -142,8 +202,7 @@ class Answers:
         for name in ZONES:
             self.use_tokens(name)
             # Otherwise it would run again when its job is taken out.
-            removal = "schedule= schedule_zone= schedule_body= schedule_ttr="
-            self.run(f"tube set {name}-report {removal}", lambda answer: {"reply": answer["reply"]})
+            self.run(f"tube set {name}-report {NO_SCHEDULE}", lambda answer: {"reply": answer["reply"]})
             poll = (f"watch {name}-paused", "ignore default", "reserve-with-timeout 0")
             self.converse(f"pause-tube {name}-paused 0", *poll)
             self.run(f"tube resume {name}-paused")
@@ -171,6 +230,11 @@ class Answers:
             self.run(line)
         self.run("tube show", lambda answer: {"rules": answer["rules"]})
         self.run("tube set mail max_failures=9", lambda answer: {"reply": answer["reply"]})
+
+    def use_declared_rules(self) -> None:
+        self.use_declared()
+        self.use_effects(list(declared_scenes.EFFECTS))
+        self.run("tube jobs * --sort id")
 
     def use_created(self) -> None:
         """Also reads the membership, and redeems the operators' invitations."""

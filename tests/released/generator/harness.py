@@ -88,11 +88,16 @@ class Host:
         assert code == 0, f"{words}: {code}: {answer}"
         return answer
 
-    def start(self, *words):
-        """Starts a server or an agent, with `home` as its working directory."""
+    def start(self, *words, wrapper: Sequence[str] = ()):
+        """Starts a server or an agent, with `home` as its working directory. See `Server` for `wrapper`."""
         with open(self.home / "log", "w") as log:
-            command = [self.program, *words]
+            command = [*wrapper, self.program, *words]
             self.process = spawn(command, stdout=log, stderr=log, env=self.variables, cwd=self.home)
+
+    def start_and_finish(self, *words: str) -> None:
+        """Runs a command that must succeed, and that has no option for JSON."""
+        self.start(*words)
+        assert self.process.wait() == 0, (self.home / "log").read_text()
 
     def wait_for(self, pattern):
         """The first match in the output of what was started."""
@@ -115,9 +120,10 @@ class Server:
     def __init__(self, program, home, flags, variables=None, wrapper: Sequence[str] = ()):
         self.log = home / "log"
         with open(self.log, "w") as log:
-            place = ["-l", "127.0.0.1", "-p", "0", "-b", str(home / "data")]
+            # The file `integrity` quotes the path of a damaged file, so that has to be relative.
+            place = ["-l", "127.0.0.1", "-p", "0", "-b", "data"]
             command = [*wrapper, program, *place, *flags]
-            self.process = spawn(command, stdout=subprocess.DEVNULL, stderr=log, env=variables)
+            self.process = spawn(command, stdout=subprocess.DEVNULL, stderr=log, env=variables, cwd=home)
 
     def port(self):
         """Waits until it serves."""
@@ -138,14 +144,15 @@ class Server:
 
 
 class Client:
-    """A connection to a TCP port of 127.0.0.1, or to the Unix socket at a path."""
+    """A connection to a host and a port, to a TCP port of 127.0.0.1, or to the Unix socket at a path."""
 
     def __init__(self, address):
         if isinstance(address, Path):
             self.socket = socket.socket(socket.AF_UNIX)
             self.socket.connect(str(address))
         else:
-            self.socket = socket.create_connection(("127.0.0.1", address))
+            self.socket = socket.create_connection(address if isinstance(address, tuple) else ("127.0.0.1", address))
+        self.socket.settimeout(PATIENCE)
         self.replies = self.socket.makefile("rb")
 
     def close(self):

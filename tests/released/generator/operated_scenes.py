@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from . import formats
 from .harness import BIG, LONG, SMALL_SEGMENTS, YEAR, Client, Clock, Host, Server, wait_until
 
 ZONES = {"early": "Europe/Berlin", "late": "Asia/Kolkata"}
@@ -20,6 +21,8 @@ LEAVER = "127.0.112.4"
 BASE_PORT = "11500"
 # The metrics port would be on 127.0.0.1, where any program may have taken it.
 MEMBER_VARIABLES = {"BEANPOLE_SEGMENT_SIZE_MAX": "1M", "BEANPOLE_METRICS": "127.0.0.1:0"}
+# What `cluster create` prints when it is ready, if its output is not a terminal.
+CREATED = "so it has no secrets"
 
 Secrets = dict[str, str]
 
@@ -40,6 +43,7 @@ def operated(program, home):
     secrets |= change_all(operator, server.client, clock, "late")
     revoke(operator)
     server.kill()
+    assert formats.checkpoint_records(data, formats.COLD_BYTES)
     return secrets
 
 
@@ -87,7 +91,7 @@ def created(
 
     # So that the tests use these certificates, and not renewed ones.
     first.start("cluster", "create", "--certificate-life", FOREVER, *place(HOSTS[0]))
-    first.wait_for("beanpole join ")
+    first.wait_for(CREATED)
     secrets = invite(first, clock)
     for member, host in ((second, HOSTS[1]), (third, HOSTS[2])):
         member.start("join", secrets["member invitation"], *place(host))
@@ -116,14 +120,19 @@ def created(
     return secrets
 
 
-def plain_cluster(program: str, home: Path, variables: dict[str, str] | None = None) -> tuple[list[Host], Host]:
-    """Three running members without jobs, and an operator. The members get these `variables`."""
+def plain_cluster(
+    program: str,
+    home: Path,
+    variables: dict[str, str] | None = None,
+    flags: Sequence[Sequence[str]] = ((), (), ()),
+) -> tuple[list[Host], Host]:
+    """Three running members without jobs, and an operator. All members get the `variables`, and each its `flags`."""
     clock = Clock(home)
     first, *others = members = member_hosts(program, home, clock.variables | (variables or {}))
-    first.start("cluster", "create", "--certificate-life", FOREVER, *place(HOSTS[0]))
-    first.wait_for("beanpole join ")
-    for member, host in zip(others, HOSTS[1:], strict=True):
-        member.start("join", first.run("cluster", "invite")["token"], *place(host))
+    first.start("cluster", "create", "--certificate-life", FOREVER, *place(HOSTS[0]), *flags[0])
+    first.wait_for(CREATED)
+    for member, host, own in zip(others, HOSTS[1:], flags[1:], strict=True):
+        member.start("join", first.run("cluster", "invite")["token"], *place(host), *own)
         member.wait_for("This host is member ")
     wait_until("all members vote", lambda: first.run("cluster", "status")["voters"] == [[1, 2, 3]])
     operator = remote_operator(program, home, clock.variables)
@@ -139,7 +148,8 @@ def created_backup(program, home):
     """A backup of that cluster. The answers are those of a single server restored from it."""
     secrets = created(program, home, lambda operator, clock: back_up(operator))
     shutil.rmtree(home / "1")
-    single_operator(program, home).run("restore", "--from", str(home / "backup"))
+    # The ids of later jobs follow the time of the restore, and the tests take them as lower bounds.
+    single_operator(program, home, Clock(home).variables).run("restore", "--from", str(home / "backup"))
     return secrets
 
 

@@ -114,7 +114,7 @@ def frozen(program: str, home: Path) -> Secrets:
     for member in members:
         member.kill()
     worker.socket.close()
-    assert formats.log_has(member_data(first), bytes([formats.END_OVERRUNS, 1, job]))
+    assert formats.log_has(member_data(first), formats.END_OVERRUNS, 1, job)
     return {}
 
 

@@ -4,8 +4,10 @@ As in `operated_scenes`, the `early` changes end up in a checkpoint, and the `la
 log.
 """
 
+import time
 from pathlib import Path
 
+from . import formats
 from .harness import LONG, Client, Clock, Host, Server, wait_until
 from .operated_scenes import FOREVER, Secrets, single_flags, single_operator
 
@@ -13,11 +15,16 @@ from .operated_scenes import FOREVER, Secrets, single_flags, single_operator
 SHOPS = {"small": 3, "large": 9, "other": 4}
 BURST = 2
 # The jobs of each tube in a pool that shares its workers.
-SHARED_JOBS = 10
+SHARED_JOBS = 3
+# The pools that share their workers' time. The first jobs of `middle` begin in the checkpoint, and end in the log.
+TIMED_POOLS = ("early-timed", "middle-timed", "late-timed")
+# Their tubes, in the order of creation, with the seconds after which the first job of each ends.
+RUN_TIMES = {"slow": 9, "weighted": 4, "quick": 0}
+TIMED_JOBS = 5
 
 
 def pools(program: str, home: Path) -> Secrets:
-    """A single server whose pools are in the middle of a round."""
+    """A single server whose pools share their deliveries, and are in the middle of a round."""
     operator = single_operator(program, home, Clock(home).variables)
     server = Server(program, home / "1", single_flags(home), operator.variables)
     for name in ("early", "late"):
@@ -33,8 +40,8 @@ def pools(program: str, home: Path) -> Secrets:
 
 
 def shared(program: str, home: Path) -> Secrets:
-    """A single server whose pools share their workers, in the middle of a round and with reserved jobs."""
-    operator = single_operator(program, home, Clock(home).variables)
+    """A single server whose pools have `share=workers`, and jobs that are still reserved in their accounts."""
+    operator, data = single_operator(program, home, Clock(home).variables), home / "1" / "data"
     server = Server(program, home / "1", single_flags(home), operator.variables)
     workers = []
     for name in ("early", "late"):
@@ -42,10 +49,9 @@ def shared(program: str, home: Path) -> Secrets:
         if name == "early":
             # A backup forces a checkpoint.
             operator.run("backup", "--to", str(home / "backup"))
-    # These are only in the log, but their order follows from the reserved jobs in the checkpoint.
-    assert take(server.client(), "early-orders", 2) == ["early-orders.other"] * 2
     assert server.client().fields("stats", "current-jobs-reserved") == f"current-jobs-reserved={len(workers)}"
     server.kill()
+    assert sorted(runs for _, runs in accounts(data)) == [0, 1, 1]
     return {}
 
 
@@ -53,27 +59,69 @@ def share_workers(operator: Host, server: Server, pool: str) -> list[Client]:
     """Returns two workers, which hold a job of `large` and one of `small`."""
     workers = [server.client(), server.client()]
     operator.run("tube", "set", f"{pool}.*", f"pool={pool}")
-    operator.run("tube", "set", f"{pool}.large", "weight=3", "--inherit")
+    operator.run("tube", "set", f"{pool}.large", "weight=3")
     operator.run("tube", "set", pool, "share=workers")
     for shop in SHOPS:
         fill(workers[0], f"{pool}.{shop}", SHARED_JOBS, LONG)
-    for worker, shop in zip(workers, ("large", "small"), strict=True):
-        worker.expect("WATCHING 2", f"watch {pool}")
-        reply, body = worker.ask("reserve-with-timeout 0")
-        assert body == f"{pool}.{shop} 0".encode(), (reply, body)
-    # If the deliveries were shared, the other tubes would get turns too.
-    assert take(server.client(), pool, 3) == [f"{pool}.other"] * 3
+    assert [hold(worker, pool)[0] for worker in workers] == ["large", "small"]
+    assert take(server.client(), pool, 1) == [f"{pool}.other"]
     return workers
+
+
+def timed(program: str, home: Path) -> Secrets:
+    """A single server whose pools share their workers' time, of which their tubes have used unequal amounts.
+
+    No job is reserved at the end, because a restart would charge it with a time that depends on the machine.
+    """
+    operator, data = single_operator(program, home, Clock(home).variables), home / "1" / "data"
+    server = Server(program, home / "1", single_flags(home), operator.variables)
+    server.port()
+    for pool in TIMED_POOLS:
+        operator.run("tube", "set", f"{pool}.*", f"pool={pool}")
+        operator.run("tube", "set", f"{pool}.weighted", "weight=2")
+        worker = server.client()
+        for tube in RUN_TIMES:
+            fill(worker, f"{pool}.{tube}", 1 + TIMED_JOBS)
+        jobs = dict(hold(worker, pool) for _ in RUN_TIMES)
+        began = time.monotonic()
+        if pool == "middle-timed":
+            # A backup forces a checkpoint.
+            operator.run("backup", "--to", str(home / "backup"))
+        for tube, seconds in reversed(RUN_TIMES.items()):
+            time.sleep(max(0, began + seconds - time.monotonic()))
+            worker.expect("DELETED", f"delete {jobs[tube]}")
+    server.kill()
+    assert len(formats.checkpoint_records(data, formats.POOL_CLOCK)) == 2
+    assert [runs for _, runs in accounts(data)] == [0, 0, 0, 1, 1, 1]
+    slow, weighted, quick = (used for used, _ in accounts(data)[:3])
+    assert slow > weighted > quick and slow > 8_000_000, accounts(data)
+    return {}
+
+
+def accounts(data: Path) -> list[tuple[int, int]]:
+    """For each account in the checkpoint, by tube id: the microseconds that it has used, and its running jobs."""
+    records = sorted(formats.first_numbers(it, 3) for it in formats.checkpoint_records(data, formats.ACCOUNT))
+    return [(used, runs) for _, used, runs in records]
+
+
+def hold(worker: Client, pool: str) -> tuple[str, int]:
+    """Reserves the next job of a pool, which is from `fill`. Returns the last part of its tube's name, and its id."""
+    worker.expect("WATCHING 2", f"watch {pool}")
+    reply, body = worker.ask("reserve-with-timeout 0")
+    assert reply.startswith("RESERVED "), reply
+    return body.decode().split()[0].removeprefix(f"{pool}."), int(reply.split()[1])
 
 
 def begin_round(operator: Host, client: Client, name: str) -> None:
     """The tube with a weight is left in the middle of its second turn."""
     pool = f"{name}-orders"
     operator.run("tube", "set", f"{pool}.*", f"pool={pool}", "max_reserved=1")
-    operator.run("tube", "set", f"{pool}.large", "weight=3", "--inherit")
+    operator.run("tube", "set", f"{pool}.large", "weight=3")
+    operator.run("tube", "set", pool, "share=deliveries")
     for shop, jobs in SHOPS.items():
         fill(client, f"{pool}.{shop}", jobs)
-    take(client, pool, 5)
+    turns = [tube.removeprefix(f"{pool}.") for tube in take(client, pool, 5)]
+    assert turns == ["large", "large", "small", "other", "large"], turns
 
 
 def limit_rates(operator: Host, client: Client, name: str) -> None:

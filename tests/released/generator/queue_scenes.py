@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from .harness import BIG, LONG, SMALL_SEGMENTS, Server
+from .harness import BIG, LONG, SMALL_SEGMENTS, Clock, Server, environment
 
 # Members keep the addresses that they were taken in with. No other test listens on these; the tests
 # know them too.
@@ -209,7 +209,9 @@ def backup(program: str, home: Path) -> list[list[str]]:
     subprocess.run([program, "backup", "--to", str(home / "backup"), *data], check=True)
     server.kill()
     shutil.rmtree(home / "1" / "data")
-    subprocess.run([program, "restore", "--from", str(home / "backup"), *data], check=True)
+    # The ids of later jobs follow the time of the restore, and the tests take them as lower bounds.
+    past = environment(Clock(home).variables)
+    subprocess.run([program, "restore", "--from", str(home / "backup"), *data], check=True, env=past)
     return [flags]
 
 
