@@ -25,6 +25,19 @@ impl Answers {
         Self { name: name.to_owned(), recorded }
     }
 
+    /// Reserves the recorded jobs of pools by their ids. All pools in the scenes are named `*-orders`.
+    pub(super) fn without_order_in_pools(mut self) -> Self {
+        let steps = self.recorded["steps"].as_array_mut().expect("there are steps");
+        let conversations =
+            steps.iter_mut().filter_map(|it| it.get_mut("converse")?.as_array_mut());
+        for exchange in conversations.filter(|it| text(&it[0][0]).ends_with("-orders")).flatten() {
+            if let Some(id) = text(&exchange[1]).strip_prefix("RESERVED ") {
+                exchange[0] = format!("reserve-job {id}").into();
+            }
+        }
+        self
+    }
+
     pub(super) fn secret(&self, name: &str) -> &str {
         text(&self.recorded["secrets"][name])
     }

@@ -75,3 +75,21 @@ fn a_backup_without_its_keys_becomes_a_cluster_whose_hosts_can_be_invited_again(
         heir.invite("--agent app --allow put=app -b beanpole/member");
     }
 }
+
+#[test]
+fn shared_agents_keep_their_addresses_networks_and_permissions() {
+    let _turn = take_turn(TURN_ADDRESS);
+    for left in left("shared-agents") {
+        let members = Members::start(&left);
+        members.compare_answers(&left);
+        let [(_first, mut worker), (_second, mut producer), (_third, mut outsider)] =
+            [0, 1, 2].map(|at| members.shared_agent(at));
+        producer.expect("use app", "USING app");
+        producer.expect("put 0 0 60 3\r\nnew", "INSERTED 2");
+        producer.expect("watch app", "UNKNOWN_COMMAND");
+        worker.expect("use mail", "UNKNOWN_COMMAND");
+        worker.expect("watch app", "WATCHING 2");
+        worker.expect("reserve-with-timeout 0", "RESERVED 1 21\r\nput through the agent");
+        outsider.ask("use app").expect_err("loopback is outside its networks");
+    }
+}

@@ -43,6 +43,19 @@ fn an_emptied_peer_obtains_the_stored_keys_and_replaces_its_former_self() {
     }
 }
 
+#[test]
+fn declared_rules_keep_their_effects_and_the_shared_agent_starts_from_its_files() {
+    let _turn = take_turn(TURN_ADDRESS);
+    for left in left("declared-rules") {
+        let members = Members::start_with(&left, |at| member_line(&left, at));
+        members.compare_answers(&left);
+        let (_agent, mut worker) = members.shared_agent(0);
+        worker.expect("use mail", "UNKNOWN_COMMAND");
+        worker.expect("watch app", "WATCHING 2");
+        worker.expect("reserve-with-timeout 0", "RESERVED 1 21\r\nput through the agent");
+    }
+}
+
 pub(super) fn member_line(left: &Left, at: usize) -> String {
     let declaration = left.home.path().join("declaration/cluster.toml");
     format!("member --declaration {} --address {}", declaration.display(), PEERS[at])

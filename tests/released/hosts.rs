@@ -1,6 +1,7 @@
 //! Runs this build on the members, agents and operators of a release's cluster.
 
-use std::fs;
+use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -13,6 +14,8 @@ use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_unti
 pub(super) const PEERS: [&str; 3] = ["127.0.112.1:11590", "127.0.112.2:11590", "127.0.112.3:11590"];
 /// A test that listens here may use those addresses.
 pub(super) const TURN_ADDRESS: &str = "127.0.112.100:11500";
+/// The port of the shared agents, on the hosts of [`PEERS`].
+const SHARED_AGENT_PORT: u16 = 11500;
 /// Stands for the directory of the archive in its configuration files. See `make.py`.
 const ROOT: &str = "@ROOT@";
 
@@ -61,6 +64,17 @@ impl Members {
         };
         let socket = self.machines[2].data().join("client.sock");
         left.answers().compare(command, || Client::unix(&socket).expect("the member listens"));
+    }
+
+    /// Starts the shared agent of a member's host from its stored files, and connects to its stored address.
+    pub(super) fn shared_agent(&self, at: usize) -> (Process, Client) {
+        let (machine, log) = (&self.machines[at], self.machines[at].path("agent.log"));
+        let file = File::create(&log).expect("the directory is writable");
+        let agent = Process::logging(&mut machine.command("agent"), file).expect("it starts");
+        wait_for_log(|| fs::read_to_string(&log).unwrap_or_default(), "ready, listening");
+        let mut address: SocketAddr = PEERS[at].parse().expect("an address");
+        address.set_port(SHARED_AGENT_PORT);
+        (agent, Client::to(address).expect("the agent listens"))
     }
 }
 

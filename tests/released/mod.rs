@@ -35,6 +35,8 @@ use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now, run_to_
 
 /// The level and data format of this build.
 const NEWEST: u32 = 8;
+/// From this level, pools share their workers' time. They then deliver in another order than earlier releases have recorded.
+const TIME_SHARES: u32 = 7;
 
 /// The addresses of the members, which are in their data. See `generator/queue_scenes.py`.
 const MEMBER_ADDRESSES: [&str; 3] = ["127.0.111.1:11400", "127.0.111.2:11400", "127.0.111.3:11400"];
@@ -191,7 +193,13 @@ impl Left {
 
     /// What the release answered. In a scene with a transcript, that was between its two sections.
     fn answers(&self) -> Answers {
-        Answers::parse(&self.name, &self.read("json"))
+        let answers = Answers::parse(&self.name, &self.read("json"));
+        let folder = self.stem.parent().and_then(Path::to_str).expect("it is in a folder");
+        let format = folder.rsplit('-').next().and_then(|it| it.parse::<u32>().ok());
+        match format.expect("the folder is named format-N") < TIME_SHARES {
+            true => answers.without_order_in_pools(),
+            false => answers,
+        }
     }
 
     fn read(&self, extension: &str) -> String {

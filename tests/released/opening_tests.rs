@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::hosts::{self, Members};
-use super::{Left, TURN_ADDRESS, format_of, left, take_turn};
+use super::{Left, TURN_ADDRESS, left, take_turn};
 use crate::support::{Client, Host, PATIENCE, Target, run_to_end, tube_command, wait_until};
 use crate::tubes::bytes_tests::expect_bytes_of_jobs;
 
@@ -66,7 +66,8 @@ fn rules_and_the_changes_of_operators_are_read_from_checkpoint_and_log() {
         let server = left.look(left.server());
         for name in ["early", "late"] {
             expect_rules(&left, name, FAILURE_RULES);
-            let slow = r#"{"expire":"40000d","max_reserved":"2","retry_delays":"10s,1m"}"#;
+            let slow =
+                r#"{"expire":"40000d","max_reserved":"2","overrun":"10m","retry_delays":"10s,1m"}"#;
             expect_rules(&left, &format!("{name}-slow"), slow);
         }
         // The transcript of 0.2.0 ends an operator's pause with `pause-tube`. Today only an operator can end it.
@@ -103,14 +104,10 @@ fn pools_that_share_their_workers_continue_their_rounds() {
     left("shared").iter().for_each(expect_everything);
 }
 
-/// The level does not rise meanwhile, so the rules must also have their old effect on new jobs.
+/// The rules must have their old effect on new jobs, although the level has risen to one at which they are inherited.
 #[test]
 fn a_pattern_hides_all_rules_of_broader_ones_in_old_data() {
-    for left in left("hidden") {
-        let format = format_of(&left.data(1));
-        expect_everything(&left);
-        assert_eq!(format_of(&left.data(1)), format, "{}", left.name);
-    }
+    left("hidden").iter().for_each(expect_everything);
 }
 
 #[test]
@@ -192,6 +189,71 @@ fn a_backup_of_a_cluster_is_restored_with_failure_records_schedules_pauses_and_c
     for left in left("created-backup") {
         restore(&left);
         expect_everything(&left);
+    }
+}
+
+#[test]
+fn a_server_takes_over_its_spares_and_finds_no_job_in_them() {
+    for left in left("spares") {
+        let spares = ["spare-1", "spare-2"].map(|name| left.data(1).join("checkpoints").join(name));
+        assert!(spares.iter().all(|it| it.exists()), "{}", left.name);
+        let server = left.look(left.server());
+        assert!(spares.iter().all(|it| it.exists()), "{}", left.name);
+        left.take_all(server);
+    }
+}
+
+#[test]
+fn a_job_that_was_set_aside_is_reported_until_it_is_deleted() {
+    for left in left("unreadable") {
+        let server = left.single();
+        let port = server.port().expect("it listens on TCP");
+        let is_reported = || {
+            let status = run_to_end(&mut left.command("cluster status --json")).expect("it ends");
+            status.stdout.contains("job 1 is unreadable, and is set aside")
+        };
+        // Nothing has read the body yet, so only the file `unreadable` can tell.
+        wait_until("the problem is reported", PATIENCE, is_reported);
+        let host = left.look(Host::One(Box::new(server)));
+        let connect = || Client::tcp(port).expect("it listens");
+        left.answers().compare(|line| left.command(line), connect);
+        wait_until("the problem ends", PATIENCE, || !is_reported());
+        left.take_all(host);
+    }
+}
+
+#[test]
+fn pools_deliver_by_the_time_that_their_tubes_have_used() {
+    left("timed").iter().for_each(expect_everything);
+}
+
+/// The level does not rise meanwhile, so the rules must also have their old effect on new jobs.
+#[test]
+fn tubes_inherit_the_same_rules_as_in_the_release() {
+    left("inherited").iter().for_each(expect_everything);
+}
+
+#[test]
+fn pauses_of_patterns_raised_ids_burials_and_releases_are_read_from_checkpoint_and_log() {
+    left("actions").iter().for_each(expect_everything);
+}
+
+#[test]
+fn silent_agents_keep_their_jobs_and_crashed_ones_have_lost_theirs() {
+    let _turn = take_turn(hosts::TURN_ADDRESS);
+    for left in left("silent") {
+        Members::start(&left).compare_answers(&left);
+    }
+}
+
+#[test]
+fn a_member_replaces_the_files_that_a_release_has_marked_as_outdated() {
+    let _turn = take_turn(hosts::TURN_ADDRESS);
+    for left in left("outdated") {
+        assert!(left.home.path().join("3/beanpole/member/outdated").exists(), "{}", left.name);
+        let members = Members::start(&left);
+        members.compare_answers(&left);
+        assert!(!members.machines[2].data().join("outdated").exists(), "{}", left.name);
     }
 }
 

@@ -138,7 +138,7 @@ fn messages_look_as_documented() {
 fn a_member_answers_and_its_socket_is_its_users_alone() {
     let member = Member::start();
     let reply = ask(member.path(), &Request::Init { addresses: Vec::new() }).unwrap();
-    assert_eq!(reply, Reply::Done { text: "Init".to_owned() });
+    assert_eq!(reply, Reply::Done { text: "Init { addresses: [] }".to_owned() });
     let mode = fs::metadata(member.path().join(SOCKET_NAME)).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }

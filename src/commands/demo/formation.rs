@@ -178,7 +178,7 @@ mod tests {
         // This member is none of the three, and keeps the first of them from beginning a cluster.
         cluster.lock().push("elsewhere".to_owned());
         let error = form(&places, || Ok(())).await.unwrap_err().to_string();
-        assert_eq!(error, "cannot create a cluster: Init makes no sense here");
+        assert_eq!(error, "cannot create a cluster: Init { addresses: [] } makes no sense here");
         let ended = || Err(DemoError::InUse(dir.path().to_owned()));
         assert!(matches!(form(&places, ended).await, Err(DemoError::InUse(_))));
     }
