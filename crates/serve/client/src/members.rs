@@ -21,6 +21,7 @@ use super::pace::Backoff;
 use super::security::Security;
 use super::state::{Detached, Members, Roster, SharedSession, Trunk};
 use super::trunk::{DialError, Dialled, dial};
+use beanpole_system::clock::since_boot;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random::{self, jittered};
 use beanpole_system::task;
@@ -127,7 +128,7 @@ impl Members {
             drop(roster);
             return session.end(End::Closed);
         }
-        roster.detached.push_back(Detached { session, rounds: 0 });
+        roster.detached.push_back(Detached::new(session));
         drop(roster);
         self.settle();
     }
@@ -331,26 +332,27 @@ impl Members {
         let orphans: Vec<_> =
             trunk.close().into_iter().filter(|session| session.lose(trunk)).collect();
         orphans.iter().for_each(SharedSession::follow_outage);
-        let detached = orphans.into_iter().map(|session| Detached { session, rounds: 0 });
+        let detached = orphans.into_iter().map(Detached::new);
         self.roster.lock().detached.extend(detached);
         self.settle();
     }
 
-    /// Counts a round for all detached sessions. Removes those that have ended, and returns those that must
-    /// wait no longer.
+    /// Removes the detached sessions that have ended, and returns those that must wait no longer.
     fn expired(&self, is_denied: bool) -> Vec<Arc<SharedSession>> {
         let is_impatient = is_denied || self.outage.is_dismissing();
-        let rounds_max = if is_impatient { 0 } else { self.options.patience.as_secs() };
+        let patience = if is_impatient { Duration::ZERO } else { self.options.patience };
         // Not under the lock: it must be free when that of a session is taken.
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());
         for mut detached in detached.into_iter().filter(|it| !it.session.has_ended()) {
             detached.session.follow_outage();
-            detached.rounds = match detached.session.outlasts_outage() {
-                true => 0,
-                false => detached.rounds.saturating_add(1),
+            // The rounds have jitter, so their number is no measure of time.
+            let now = since_boot();
+            detached.waits_since = match detached.session.outlasts_outage() {
+                true => None,
+                false => detached.waits_since.or(Some(now)),
             };
-            let is_late = u64::from(detached.rounds) > rounds_max;
+            let is_late = detached.waits_since.is_some_and(|it| now.saturating_sub(it) >= patience);
             match is_late && (is_denied || !detached.session.waits_on_for_jobs()) {
                 true => expired.push(detached.session),
                 false => waiting.push_back(detached),
@@ -388,6 +390,12 @@ impl Members {
         for session in most.some_sessions(surplus.min(MOVES_PER_ROUND_MAX)) {
             self.move_session(&session, most, least);
         }
+    }
+}
+
+impl Detached {
+    fn new(session: Arc<SharedSession>) -> Self {
+        Self { session, waits_since: Some(since_boot()) }
     }
 }
 

@@ -89,8 +89,8 @@ pub(super) struct Roster {
 #[derive(Debug)]
 pub(super) struct Detached {
     pub(super) session: Arc<SharedSession>,
-    /// For how many rounds of [`Members::watch`].
-    pub(super) rounds: u32,
+    /// The boot time at which its patience began to run. `None` while it may wait without a limit.
+    pub(super) waits_since: Option<Duration>,
 }
 
 /// A connection that carries sessions.
