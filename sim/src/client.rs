@@ -93,11 +93,31 @@ impl Client {
                 }
                 return Ok((line, body));
             }
-            let read = timeout(PATIENCE, self.socket.read_buf(&mut self.unread)).await;
-            if read.map_err(io::Error::from)?? == 0 {
-                bail!(io::Error::from(ErrorKind::UnexpectedEof));
-            }
+            self.read_more().await?;
         }
+    }
+
+    /// The next line, even if it announces a body. Cancel-safe.
+    pub async fn line(&mut self) -> Result<String> {
+        loop {
+            if let Some(end) = self.unread.windows(2).position(|pair| pair == b"\r\n") {
+                return Ok(String::from_utf8(self.unread.drain(..end + 2).take(end).collect())?);
+            }
+            self.read_more().await?;
+        }
+    }
+
+    async fn read_more(&mut self) -> Result<()> {
+        let read = timeout(PATIENCE, self.socket.read_buf(&mut self.unread)).await;
+        if read.map_err(io::Error::from)?? == 0 {
+            bail!(io::Error::from(ErrorKind::UnexpectedEof));
+        }
+        Ok(())
+    }
+
+    pub async fn reply_within(&mut self, millis: u64) -> Result<String> {
+        let reply = timeout(Duration::from_millis(millis), self.reply()).await;
+        reply.with_context(|| format!("no reply within {millis} ms"))?
     }
 
     /// The line of the next reply.
@@ -115,6 +135,13 @@ impl Client {
         let reply = self.ask(command).await?;
         ensure!(reply.starts_with(wanted), "{command:?} got {reply:?}, not {wanted:?}");
         Ok(())
+    }
+
+    /// Uses and watches only `tube`. The connection must have watched only `default`.
+    pub async fn enter(&mut self, tube: &str) -> Result<()> {
+        self.expect(&format!("use {tube}"), "USING").await?;
+        self.expect(&format!("watch {tube}"), "WATCHING 2").await?;
+        self.expect("ignore default", "WATCHING 1").await
     }
 
     /// Puts a job with these `PRIORITY DELAY TTR`, and returns its id.
@@ -140,6 +167,22 @@ impl Client {
             value.map(|it| it.trim_matches('"')).with_context(|| format!("no {key} in {line:?}"))
         };
         Ok(Some(keys.iter().map(value).collect::<Result<Vec<_>>>()?.join(" ")))
+    }
+
+    /// Checks one value in the reply to a `stats` command.
+    pub async fn expect_stats(&mut self, command: &str, key: &str, wanted: usize) -> Result<()> {
+        let value = self.stats(command, &[key]).await?;
+        ensure!(value == Some(wanted.to_string()), "{command:?} has {key} {value:?}, not {wanted}");
+        Ok(())
+    }
+
+    /// Checks that the server closes the connection within this time, and sends nothing before that.
+    pub async fn expect_end(&mut self, millis: u64) -> Result<()> {
+        let read = timeout(Duration::from_millis(millis), self.socket.read_buf(&mut self.unread));
+        ensure!(read.await.is_ok(), "the connection is still open after {millis} ms");
+        let unread = String::from_utf8_lossy(&self.unread);
+        ensure!(unread.is_empty(), "expected the end of the connection, got {unread:?}");
+        Ok(())
     }
 
     /// Checks that the connection stays open, and that no reply comes.

@@ -60,6 +60,8 @@ pub struct Setup {
     pub fsync_millis: Range<u64>,
     pub hot_bytes_max: Option<u64>,
     pub checkpoints: CheckpointLimits,
+    pub timing: Timing,
+    pub close_without_majority: bool,
     /// Members end for a repair, and the run has to start them again. Otherwise they only report damage.
     pub repairs: bool,
     /// The cluster begins at the level of the last release, and stays there unless its upgrade is finished.
@@ -93,6 +95,8 @@ impl Setup {
             latency_millis: (0, 1),
             fsync_millis: 1..3,
             hot_bytes_max: None,
+            timing: Timing::default(),
+            close_without_majority: true,
             repairs: false,
             is_at_level_6: false,
             checkpoints: CheckpointLimits { log_bytes_min: 256 << 20, replay_ops_max: 1_000_000 },
@@ -272,8 +276,8 @@ impl Cluster {
             address: Some(self.member_address(machine)),
             client_address: None,
             secret: Secret::new(b"the secret of the simulation").expect("it is long enough"),
-            timing: Timing::default(),
-            close_without_majority: true,
+            timing: self.setup.timing.clone(),
+            close_without_majority: self.setup.close_without_majority,
         });
         let names = self.setup.tokens_file.as_deref().map(Names::open);
         Settings {

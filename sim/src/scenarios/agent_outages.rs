@@ -204,8 +204,9 @@ pub(super) async fn a_worker_with_a_lease_is_disconnected_after_a_minute_without
     worker.expect("watch a", "WATCHING").await?;
     worker.expect("reserve", "RESERVED").await?;
     cut_off_agent(&cluster);
-    worker.expect_silence(50_000).await?;
-    ensure!(worker.expect_silence(30_000).await.is_err(), "the connection is still open");
+    sleep(59_000).await;
+    worker.expect_silence(1_000).await?;
+    worker.expect_end(10_000).await?;
     network::heal();
     sleep(5_000).await;
     producer.put("0 0 600", "x").await?;

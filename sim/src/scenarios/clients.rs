@@ -61,6 +61,17 @@ pub(super) async fn put(
     client.put(attributes, "x").await
 }
 
+/// Checks that each of these members has each of these jobs.
+pub(super) async fn expect_jobs(cluster: &Cluster, members: &[usize], jobs: &[u64]) -> Result<()> {
+    for member in members {
+        let mut client = cluster.client(*member).await?;
+        for job in jobs {
+            client.expect(&format!("peek {job}"), "FOUND").await?;
+        }
+    }
+    Ok(())
+}
+
 /// Puts a job, and checks that `waiter` gets it within a second.
 pub(super) async fn serve(
     cluster: &Cluster,
@@ -106,6 +117,21 @@ impl Keeper {
         let waiter = cluster.waiter(member, &tube).await?;
         waiter.send("list-tube-used").await?;
         Ok(Self { tube, waiter, holder: holder(cluster, member, "held", 1_000).await? })
+    }
+
+    pub(super) async fn at_each(cluster: &Cluster, machines: &[usize]) -> Result<Vec<Self>> {
+        let mut keepers = Vec::new();
+        for machine in machines {
+            keepers.push(Self::at(cluster, *machine).await?);
+        }
+        Ok(keepers)
+    }
+
+    pub(super) async fn check_all(keepers: Vec<Self>, cluster: &Cluster) -> Result<()> {
+        for keeper in keepers {
+            keeper.check(cluster).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn check(mut self, cluster: &Cluster) -> Result<()> {

@@ -1,19 +1,15 @@
 //! Partitions, in both directions and in one.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
+use beanpole_raft::Timing;
 use futures_util::future::try_join_all;
 
-use super::clients::{Keeper, lead, put, roles, serve, term, three, work};
-use crate::cluster::{Cluster, Setup};
+use super::clients::{Keeper, lead, put, roles, serve, term, three, three_of, work};
+use super::harm::{between, cut};
+use crate::cluster::{Cluster, Setup, until};
 use crate::world::{millis, network, pick, sleep, within};
-
-fn cut(is_meant: impl Fn(usize, usize) -> bool) {
-    network::change(is_meant, |way| way.is_cut = true);
-}
-
-fn between(one: usize, other: usize) -> impl Fn(usize, usize) -> bool {
-    move |from, to| [from, to] == [one, other] || [from, to] == [other, one]
-}
 
 pub(super) async fn an_isolated_member_closes_its_clients_until_it_is_back() -> Result<()> {
     let cluster = three().await?;
@@ -96,16 +92,20 @@ pub(super) async fn a_member_that_returns_can_replace_another_in_the_quorum_at_o
 /// Only the leader writes that a member is heard again, so this one has to write it about itself.
 pub(super) async fn a_silent_member_that_becomes_leader_serves_its_waiting_clients() -> Result<()> {
     let cluster = three().await?;
-    for caught_up in [0, 40, 100] {
+    for (is_cut, caught_up) in [(false, 0), (false, 40), (false, 100), (true, 0), (true, 100)] {
         let [leader, silent, third] = roles(&cluster).await?;
-        let tube = format!("passed-over-{caught_up}");
+        let tube = format!("passed-over-{is_cut}-{caught_up}");
         let mut waiter = cluster.waiter(silent, &tube).await?;
-        cluster.set_frozen(silent, true);
+        match is_cut {
+            true => cut(between(leader, silent)),
+            false => cluster.set_frozen(silent, true),
+        }
         sleep(within(400..600)).await;
+        network::heal();
         cluster.set_frozen(silent, false);
         sleep(caught_up).await;
-        // The third member must not win the election.
-        cluster.set_frozen(third, true);
+        // The third member must not win the election, unless the other one lacks entries.
+        cluster.set_frozen(third, !is_cut);
         cluster.kill(leader);
         sleep(400).await;
         cluster.set_frozen(third, false);
@@ -191,5 +191,24 @@ pub(super) async fn followers_answer_reads_while_the_leader_is_far_away() -> Res
     tokio::try_join!(reader, try_join_all(writers))?;
     network::change(is_far, |way| way.millis = (0, 2));
     ensure!(term(&cluster, follower).await? == before, "a nearer leader has answered the reads");
+    Ok(())
+}
+
+/// A round trip takes more than a third of the time that a follower waits for the leader's status.
+pub(super) async fn status_works_with_a_distant_leader() -> Result<()> {
+    // With these times, the leader does not change.
+    let (election_max, lease) = (Duration::from_secs(5), Duration::from_secs(15));
+    let timing = Timing { election_max, lease, ..Timing::default() };
+    let cluster = three_of(Setup { timing, ..Setup::of(3) }).await?;
+    let [_, follower, _] = roles(&cluster).await?;
+    network::change(|_, _| true, |way| way.millis = (150, 150));
+    // Only the leader knows how far a member lags behind.
+    let is_the_leaders = async || {
+        let members = cluster.status(follower).await?.members;
+        members.iter().all(|member| member.lag_entries.is_some()).then_some(())
+    };
+    let began = millis();
+    until("the leader's status", is_the_leaders).await?;
+    ensure!(millis() - began < 5_000, "the leader's status took {} ms", millis() - began);
     Ok(())
 }

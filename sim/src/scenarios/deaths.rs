@@ -1,10 +1,13 @@
 //! Killed members: their reservations, their waiters, and their starts.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use beanpole_protocol::admin::{PHASE_NO_MAJORITY, Reply, Request};
-use beanpole_raft::CheckpointLimits;
+use beanpole_raft::{CheckpointLimits, Timing};
 
-use super::clients::{holder, lead, put, roles, three};
+use super::clients::{expect_jobs, holder, lead, put, roles, serve, three, three_of};
+use super::harm::recover;
 use crate::cluster::{Cluster, Setup};
 use crate::world::{Ending, dns, millis, sleep, within};
 
@@ -37,14 +40,32 @@ pub(super) async fn reservations_of_a_dead_member_come_back_once_after_two_secon
     Ok(())
 }
 
+/// Frameworks count each reservation as an attempt.
 pub(super) async fn a_waiter_of_a_dead_member_gets_nothing() -> Result<()> {
-    let cluster = three().await?;
-    let [leader, follower, _] = roles(&cluster).await?;
-    let _lost = cluster.waiter(follower, "jobs").await?;
-    let mut second = cluster.waiter(leader, "jobs").await?;
-    cluster.kill(follower);
-    sleep(50).await;
-    super::clients::serve(&cluster, leader, "jobs", &mut second).await
+    // With this time, missing pings cannot be what protects the jobs.
+    let timing = Timing { silent_after: Duration::from_millis(1_500), ..Timing::default() };
+    // With a constant latency, no later message overtakes the ends of the links.
+    let cluster = three_of(Setup { timing, latency_millis: (1, 1), ..Setup::of(3) }).await?;
+    for role in [1, 0] {
+        let roles = roles(&cluster).await?;
+        let (dead, other) = (roles[role], roles[2]);
+        let (own, shared) = (format!("own-{role}"), format!("shared-{role}"));
+        let _lost = (cluster.waiter(dead, &own).await?, cluster.waiter(dead, &shared).await?);
+        let mut second = cluster.waiter(other, &shared).await?;
+        let mut producer = cluster.client(other).await?;
+        producer.expect(&format!("use {own}"), "USING").await?;
+        cluster.kill(dead);
+        if role != 0 {
+            // After a round trip through the leader, that one has read the ends of the links.
+            producer.expect("stats-job 1000", "NOT_FOUND").await?;
+        }
+        let id = producer.put("0 0 60", "x").await?;
+        let job = producer.stats(&format!("stats-job {id}"), &["state", "reserves"]).await?;
+        ensure!(job.as_deref() == Some("ready 0"), "job {id} is {job:?}");
+        serve(&cluster, other, &shared, &mut second).await?;
+        recover(&cluster, &[dead]).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn members_start_in_every_order_and_two_are_enough() -> Result<()> {
@@ -53,14 +74,10 @@ pub(super) async fn members_start_in_every_order_and_two_are_enough() -> Result<
     for [first, second, third] in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]
     {
         cluster.members().into_iter().for_each(|member| cluster.kill(member));
-        for (starting, serving) in [(&[first, second][..], second), (&[third], third)] {
-            starting.iter().for_each(|member| cluster.spawn(*member));
-            cluster.until_serving(serving).await?;
-            let mut client = cluster.client(serving).await?;
-            for job in &jobs {
-                client.expect(&format!("peek {job}"), "FOUND").await?;
-            }
-            jobs.push(client.put("0 0 1000", "x").await?);
+        for starting in [&[first, second][..], &[third]] {
+            recover(&cluster, starting).await?;
+            expect_jobs(&cluster, starting, &jobs).await?;
+            jobs.push(put(&cluster, starting[0], "kept", "0 0 1000").await?);
         }
     }
     Ok(())

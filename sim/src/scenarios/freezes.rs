@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use super::clients::{Keeper, holder, lead, roles, serve, three, work};
-use crate::world::{millis, sleep};
+use super::clients::{Keeper, holder, lead, roles, serve, term, three, work};
+use crate::world::{millis, observer, sleep, within};
 
 /// Each member has been dead before, which must say nothing about its next process.
 pub(super) async fn jobs_of_a_frozen_member_are_ready_after_their_ttr() -> Result<()> {
@@ -49,6 +49,8 @@ pub(super) async fn waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place(
 /// clients.
 pub(super) async fn a_member_that_was_frozen_for_long_keeps_its_clients() -> Result<()> {
     let cluster = three().await?;
+    let snapshots = || observer::counts().remove("snapshot installed");
+    let before = snapshots();
     for role in [1, 0] {
         let member = roles(&cluster).await?[role];
         let keeper = Keeper::at(&cluster, member).await?;
@@ -58,23 +60,35 @@ pub(super) async fn a_member_that_was_frozen_for_long_keeps_its_clients() -> Res
         sleep(1_500).await;
         keeper.check(&cluster).await?;
     }
+    ensure!(snapshots() == before, "a member has needed a snapshot");
     Ok(())
 }
 
 /// This happens when the host of all members is suspended.
 pub(super) async fn a_pause_of_all_members_keeps_connections_and_reservations() -> Result<()> {
     let cluster = three().await?;
-    let mut keepers = Vec::new();
-    for member in cluster.members() {
-        keepers.push(Keeper::at(&cluster, member).await?);
-    }
+    let keepers = Keeper::at_each(&cluster, &cluster.members()).await?;
     for (is_frozen, time) in [(true, 4_000), (false, 0)] {
         cluster.members().into_iter().for_each(|member| cluster.set_frozen(member, is_frozen));
         sleep(time).await;
     }
     work(&cluster, &cluster.members(), 3_000).await?;
-    for keeper in keepers {
-        keeper.check(&cluster).await?;
+    Keeper::check_all(keepers, &cluster).await
+}
+
+/// The members of one host, or of one hypervisor, do not resume at exactly the same moment.
+pub(super) async fn a_leader_that_resumes_a_moment_after_its_followers_stays() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, followers @ ..] = roles(&cluster).await?;
+    let before = term(&cluster, leader).await?;
+    for _ in 0..8 {
+        cluster.members().into_iter().for_each(|member| cluster.set_frozen(member, true));
+        sleep(600).await;
+        followers.iter().for_each(|member| cluster.set_frozen(*member, false));
+        sleep(60).await;
+        cluster.set_frozen(leader, false);
+        sleep(within(800..900)).await;
+        ensure!(term(&cluster, leader).await? == before, "there was an election");
     }
     Ok(())
 }

@@ -4,20 +4,32 @@
 mod agent_outages;
 mod agents;
 mod clients;
+mod copies;
+mod cut_off;
 mod cuts;
 mod damage;
 mod deaths;
 mod declared;
 mod disks;
+mod failovers;
 mod freezes;
+mod harm;
+mod library;
+mod load;
+mod lookups;
 mod membership;
 mod operators;
+mod ordering;
 mod outages;
 mod pools;
+mod quorums;
+mod resizing;
+mod resumption;
 mod silence;
 mod sockets;
 mod timers;
 mod transfers;
+mod trunk;
 mod unreceived;
 
 use std::pin::Pin;
@@ -50,6 +62,15 @@ pub fn all() -> Vec<Scenario> {
             a_delayed_web_request_is_not_applied_again,
             no_job_takes_the_wrong_tube_after_a_refused_local_answer,
             connections_of_one_agent_see_each_other_across_members;
+        copies:
+            each_member_of_a_restored_cluster_answers_its_first_command,
+            a_rolled_back_member_does_not_help_to_elect_a_leader,
+            a_clone_exits_and_the_original_keeps_its_clients;
+        cut_off:
+            a_reserve_by_id_runs_once_although_its_session_or_ttr_expires,
+            the_longest_lease_keeps_a_job_through_a_partition_of_half_a_minute,
+            only_workers_with_jobs_outlast_a_partition_of_over_a_minute,
+            an_agent_waits_a_full_minute_for_a_member_and_little_longer;
         cuts:
             an_isolated_member_closes_its_clients_until_it_is_back,
             clients_of_others_do_not_notice_a_one_way_cut,
@@ -59,7 +80,8 @@ pub fn all() -> Vec<Scenario> {
             the_clock_of_a_deposed_leader_is_not_followed,
             a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one,
             members_60_ms_apart_keep_their_leader,
-            followers_answer_reads_while_the_leader_is_far_away;
+            followers_answer_reads_while_the_leader_is_far_away,
+            status_works_with_a_distant_leader;
         damage:
             damaged_members_repair_themselves_through_crashes,
             a_member_without_a_leader_lends_a_copy_after_a_power_failure,
@@ -82,11 +104,30 @@ pub fn all() -> Vec<Scenario> {
         disks:
             overlapping_writes_lose_no_acknowledged_job_in_a_power_failure,
             a_put_waits_for_little_more_than_one_slow_write;
+        failovers:
+            clients_of_others_do_not_notice_a_failed_member,
+            clients_of_an_agent_do_not_notice_a_failed_member,
+            changes_of_leader_lose_and_double_nothing,
+            a_transfer_waits_until_the_next_leader_is_heard,
+            a_leader_that_loses_its_unsynced_tail_loses_no_job,
+            a_follower_whose_disk_stays_hung_sends_its_workers_away,
+            a_member_that_stops_answers_accepted_commands,
+            only_a_leader_whose_disk_hangs_sends_the_agent_away;
         freezes:
             jobs_of_a_frozen_member_are_ready_after_their_ttr,
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
             a_member_that_was_frozen_for_long_keeps_its_clients,
-            a_pause_of_all_members_keeps_connections_and_reservations;
+            a_pause_of_all_members_keeps_connections_and_reservations,
+            a_leader_that_resumes_a_moment_after_its_followers_stays;
+        library:
+            jobs_are_put_and_worked_off_once_while_each_member_fails_in_turn,
+            a_session_keeps_its_tubes_its_jobs_and_its_wait,
+            a_session_outlives_all_members;
+        lookups:
+            a_leader_is_replaced_and_rejoins_whatever_lookups_do,
+            a_refusal_proves_a_member_dead_only_if_its_name_resolves,
+            a_crash_is_recognized_although_every_lookup_is_slow,
+            an_agent_reconnects_while_lookups_hang;
         membership:
             the_leader_loses_its_disk_while_two_voters_become_three,
             an_interrupted_replacement_names_the_command_that_completes_it,
@@ -95,13 +136,19 @@ pub fn all() -> Vec<Scenario> {
         operators:
             a_deposed_leader_does_not_report_a_bulk_command_as_done,
             a_retry_survives_a_failover_between_its_steps;
+        ordering:
+            commands_under_way_are_answered_as_by_one_server_when_the_leader_changes,
+            reads_see_earlier_writes_while_the_leader_changes,
+            a_pause_survives_a_failover_while_its_tube_passes_between_members,
+            sessions_keep_their_tubes_when_the_leader_fails_with_their_early_ops;
         outages:
             an_outage_longer_than_the_ttr_buries_nothing,
             a_lost_quorum_longer_than_the_ttr_buries_nothing,
             a_rolling_restart_under_load_buries_nothing,
             a_run_that_was_missed_in_an_outage_is_made_up_at_once,
             a_session_that_opens_just_before_a_long_outage_continues,
-            a_revoked_token_stays_revoked_when_a_member_restarts_alone;
+            a_revoked_token_stays_revoked_when_a_member_restarts_alone,
+            a_session_that_opens_just_before_its_only_server_fails_continues;
         pools:
             shares_and_coalescing_survive_failovers_and_snapshots,
             overdue_jobs_and_shared_workers_survive_failovers_and_snapshots,
@@ -110,6 +157,30 @@ pub fn all() -> Vec<Scenario> {
             a_backup_frees_overdue_jobs_and_keeps_their_rules,
             only_a_new_rate_or_a_restored_backup_allows_another_burst,
             a_resumed_wait_for_a_pool_has_the_new_permissions;
+        quorums:
+            two_or_all_members_may_restart_at_once_under_load,
+            a_member_that_is_missing_for_ever_is_not_needed,
+            the_last_of_three_closes_its_clients_and_comes_back_by_itself,
+            a_member_without_a_majority_may_be_told_to_keep_its_clients,
+            members_with_empty_disks_make_no_quorum;
+        resizing:
+            one_member_grows_to_five_and_shrinks_to_three_under_load,
+            a_lost_member_is_replaced_and_the_leader_removed_under_load,
+            the_clients_of_a_removed_member_are_gone_before_their_jobs_come_back,
+            a_newcomer_votes_only_after_it_has_run_for_a_moment,
+            a_newcomer_gets_its_vote_after_the_whole_state,
+            a_newcomer_that_loses_its_disk_while_it_joins_harms_nobody,
+            the_first_of_two_goes_on_alone_when_the_second_is_lost,
+            the_second_of_two_goes_on_alone_when_the_first_has_lost_its_disk,
+            a_change_acts_once_if_it_is_repeated_after_a_failover;
+        resumption:
+            sessions_of_the_leader_go_on_when_it_is_killed,
+            sessions_of_a_follower_go_on_when_the_leader_is_killed,
+            sessions_go_on_when_all_members_were_down_for_longer_than_the_lease,
+            sessions_go_on_at_a_member_that_was_given_a_snapshot,
+            a_lease_that_ended_at_a_new_leader_leaves_the_job_to_another,
+            commands_at_a_frozen_member_have_no_effect_after_its_session_has_moved,
+            the_end_of_a_session_is_confirmed_only_when_others_know_it;
         silence:
             a_silent_agent_keeps_its_jobs_until_their_ttr,
             a_job_is_finished_after_ten_minutes_of_silence,

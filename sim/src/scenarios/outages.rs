@@ -76,20 +76,31 @@ pub(super) async fn a_run_that_was_missed_in_an_outage_is_made_up_at_once() -> R
     worker.expect("reserve-with-timeout 1", "RESERVED").await
 }
 
-/// The leader holds the opening of the session, and dies with it. The put may or may not reach the log.
 pub(super) async fn a_session_that_opens_just_before_a_long_outage_continues() -> Result<()> {
-    let cluster = three().await?;
+    open_before_outage(&*three().await?).await
+}
+
+pub(super) async fn a_session_that_opens_just_before_its_only_server_fails_continues() -> Result<()>
+{
+    open_before_outage(&*Cluster::start(Setup::of(1), 1).await?).await
+}
+
+/// The leader holds the opening of the session, and dies with it. The put may or may not reach the log.
+async fn open_before_outage(cluster: &Cluster) -> Result<()> {
     cluster.start_agent(AGENT, None).await?;
-    for (tube, is_sent_before) in [("lost", false), ("racing", true)] {
+    for (tube, is_sent_before, is_long) in
+        [("lost", false, false), ("racing", true, false), ("late", false, true)]
+    {
         let mut client = cluster.client(AGENT).await?;
         client.expect(&format!("use {tube}"), "USING").await?;
         if !is_sent_before {
             cluster.members().into_iter().for_each(|member| cluster.set_frozen(member, true));
         }
         client.send("put 0 0 60 1\r\nx").await?;
-        sleep(within(2..8)).await;
+        // After half of the lease, the agent cannot rule out that the session has expired.
+        sleep(if is_long { 5_100 } else { within(2..8) }).await;
         cluster.members().into_iter().for_each(|member| cluster.kill(member));
-        sleep(within(6_000..20_000)).await;
+        sleep(if is_long { 0 } else { within(6_000..20_000) }).await;
         cluster.members().into_iter().for_each(|member| cluster.spawn(member));
         ensure!(client.reply().await?.starts_with("INSERTED"), "the put was refused");
         let jobs = client.stats(&format!("stats-tube {tube}"), &["total-jobs"]).await?;
