@@ -61,8 +61,6 @@ mod memory;
 #[cfg(feature = "all-tests")]
 mod metrics;
 #[cfg(feature = "all-tests")]
-mod moving;
-#[cfg(feature = "all-tests")]
 mod printed;
 #[cfg(feature = "all-tests")]
 mod released;

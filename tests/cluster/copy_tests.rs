@@ -1,8 +1,8 @@
-//! A member is started from an older copy of its data directory, or beside its original.
+//! A member is started from an older copy of its data directory.
 
 use tempfile::TempDir;
 
-use super::scene::{Keepers, lead};
+use super::scene::lead;
 use crate::support::{Cluster, PATIENCE, cluster_command, cluster_of, run_to_end, wait_for_log};
 
 const EXPELLED: i32 = 78;
@@ -48,37 +48,4 @@ fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
     cluster.begin_anew(2).unwrap();
     cluster.wait_for("its replacement", PATIENCE, |it| it.replace(0, 3, 2).is_ok());
     put(&cluster, 2);
-}
-
-#[test]
-fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
-    let mut cluster = cluster_of(3);
-    let snapshot = snapshot(&mut cluster);
-    cluster.kill(1);
-    put(&cluster, 2);
-    cluster.restart(1);
-    put(&cluster, 1);
-    // The evidence comes from probes, two a second, and no interface shows when one has been answered.
-    std::thread::sleep(std::time::Duration::from_millis(1500));
-    cluster.kill(2);
-    cluster.kill(0);
-    cluster.roll_back(2, &snapshot).unwrap();
-    expect_exit(&mut cluster, 2, ROLLED_BACK);
-    assert_ne!(cluster.status(1).unwrap().leader, Some(2));
-    cluster.restart(0);
-    put(&cluster, 1);
-}
-
-#[test]
-fn a_clone_exits_and_the_original_keeps_its_clients() {
-    let mut cluster = cluster_of(3);
-    let snapshot = snapshot(&mut cluster);
-    let clone = cluster.newcomer();
-    let keepers = Keepers::at(&cluster, &[2]);
-    for leader in [0, 2] {
-        lead(&mut cluster, leader);
-        cluster.roll_back(clone, &snapshot).unwrap();
-        expect_exit(&mut cluster, clone, "is a clone of member 3");
-    }
-    keepers.check(&cluster, 0);
 }

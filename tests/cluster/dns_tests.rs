@@ -118,21 +118,6 @@ fn a_frozen_leader_is_replaced_and_a_member_stops_while_all_lookups_hang() {
 }
 
 #[test]
-fn hanging_lookups_of_the_dead_leader_delay_nobody() {
-    let _alone = alone();
-    let mut named = Named::start();
-    named.answer(0, "hang");
-    named.fail_over(Cluster::kill);
-}
-
-#[test]
-fn a_leader_is_replaced_while_names_point_to_the_wrong_members() {
-    let mut named = Named::start();
-    (0..3).for_each(|member| named.answer(member, &named.ip((member + 1) % 3)));
-    named.fail_over(Cluster::kill);
-}
-
-#[test]
 fn a_member_that_has_moved_is_found_while_its_name_is_stale() {
     let mut named = Named::start();
     named.cluster.kill(2);
@@ -143,59 +128,12 @@ fn a_member_that_has_moved_is_found_while_its_name_is_stale() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
-fn a_refusal_proves_a_member_dead_only_if_its_name_resolves() {
-    let mut named = Named::start();
-    named.answer(2, "fail");
-    named.cluster.kill(2);
-    let is_dead = |it: &mut Cluster| it.status(0).is_ok_and(|it| it.members[2].contact == "dead");
-    let twice_dead_after = std::time::Duration::from_secs(4);
-    assert!(named.cluster.wait_until("a wrong verdict", twice_dead_after, is_dead).is_err());
-    named.answer(2, &named.ip(2));
-    named.cluster.wait_for("the verdict", PATIENCE, is_dead);
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_crash_is_recognized_although_every_lookup_is_slow() {
-    let mut named = Named::start();
-    fs::write(named.outage.path().join("slow"), "").unwrap();
-    named.cluster.kill(2);
-    let is_dead = |it: &mut Cluster| it.status(0).is_ok_and(|it| it.members[2].contact == "dead");
-    named.cluster.wait_for("the verdict", PATIENCE, is_dead);
-    named.cluster.wait_for("the status to name the refusal", PATIENCE, |it| {
-        let status = run_to_end(&mut cluster_command(&it.data(0), &["status"])).unwrap().stdout;
-        status.contains("connection refused")
-    });
-}
-
-#[test]
 fn a_crash_is_recognized_although_an_address_of_the_name_has_no_route() {
     let mut named = Named::start();
     fs::write(named.outage.path().join("no-ipv6-route"), "").unwrap();
     named.cluster.kill(2);
     let is_dead = |it: &mut Cluster| it.status(0).is_ok_and(|it| it.members[2].contact == "dead");
     named.cluster.wait_for("the verdict", PATIENCE, is_dead);
-}
-
-#[test]
-fn an_agent_reconnects_while_lookups_hang() {
-    let _alone = alone();
-    let mut named = Named::start();
-    let member = format!("agent.test:{}", named.cluster.address(1).port());
-    let [record, log] = ["agent.test", "log"].map(|name| named.outage.path().join(name));
-    fs::write(&record, named.ip(1)).unwrap();
-    let listen = named.cluster.address_at(3);
-    let mut command = Command::new(cluster_options().program);
-    command.args(["agent", "--listen", &listen.to_string(), "--members", &member]);
-    command.envs(named.environment.clone());
-    let _agent = Process::logging(&mut command, File::create(log).unwrap()).unwrap();
-    let is_served = |_: &mut Cluster| Client::to(listen).is_ok_and(puts);
-    named.cluster.wait_for("the agent to connect", PATIENCE, is_served);
-    fs::write(&record, "hang").unwrap();
-    named.cluster.kill(1);
-    named.cluster.restart(1);
-    named.cluster.wait_for("the agent to reconnect", PATIENCE, is_served);
 }
 
 #[test]

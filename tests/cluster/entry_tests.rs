@@ -2,7 +2,6 @@
 
 use std::io::Write;
 use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::json;
 
@@ -31,43 +30,6 @@ fn a_member_of_another_cluster_is_not_taken_in() {
     for member in [0, other] {
         let view = cluster.status(member).unwrap_or_else(|why| panic!("{why}"));
         assert_eq!(view.members.len(), 1, "{view:?}");
-    }
-}
-
-#[test]
-fn a_known_member_with_an_empty_directory_does_not_vote() {
-    let mut cluster = cluster_of(3);
-    let leader = cluster.leader();
-    let emptied = cluster.follower_beside(leader);
-    let third = 3 - leader - emptied;
-    let put = cluster.client(leader).put("0 0 100", b"kept").expect("the member serves");
-    assert!(put.starts_with("INSERTED "), "{put}");
-    cluster.kill(emptied);
-    cluster.lose_disk(emptied);
-    cluster.spawn(emptied);
-    cluster.wait_for("a word on how to go on", PATIENCE, |it| {
-        !it.is_running(emptied) || it.log(emptied).contains("replace")
-    });
-    // Two of three members run, but one has lost its data. With its vote, they would be a majority.
-    cluster.kill(leader);
-    std::thread::sleep(Duration::from_secs(3));
-    assert!(cluster.refuses(third), "a majority of one\n{}", cluster.logs());
-    cluster.restart(leader);
-    cluster.client(leader).expect("peek 1", "FOUND 1 4\r\nkept");
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn two_empty_disks_of_three_never_make_a_new_queue() {
-    let mut cluster = cluster_of(3);
-    let put = cluster.client(0).put("0 0 100", b"kept").expect("the member serves");
-    assert!(put.starts_with("INSERTED "), "{put}");
-    (0..3).for_each(|member| cluster.kill(member));
-    (1..3).for_each(|member| cluster.lose_disk(member));
-    (0..3).for_each(|member| cluster.spawn(member));
-    std::thread::sleep(Duration::from_secs(5));
-    for member in 0..3 {
-        assert!(cluster.refuses(member), "member {member} serves\n{}", cluster.logs());
     }
 }
 

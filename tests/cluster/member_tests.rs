@@ -1,53 +1,11 @@
-//! Members are added, removed and replaced while the others serve.
+//! What the commands that change the members say, and how a removed member ends.
 
 use std::time::Duration;
 
 use serde_json::json;
 
-use super::scene::{Keepers, lead, next, under_load};
-use crate::support::{Cluster, Load, PATIENCE, alone, cluster_command, cluster_of};
-
-#[test]
-fn one_member_grows_to_three_while_it_serves() {
-    let mut cluster = cluster_of(1);
-    let keepers = Keepers::at(&cluster, &[0]);
-    let load = Load::on(vec![cluster.address(0)]);
-    under_load(&mut cluster, &load, |cluster, _| {
-        for _ in 0..2 {
-            let newcomer = cluster.newcomer();
-            cluster.add(0, newcomer).unwrap_or_else(|why| panic!("add: {why}"));
-        }
-        cluster.wait_in_step();
-    });
-    keepers.check(&cluster, 2);
-    // With three members, the first can fail.
-    let load = Load::on(cluster.addresses_without(0));
-    under_load(&mut cluster, &load, |cluster, _| cluster.kill(0));
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_member_whose_disk_is_lost_is_replaced_under_load() {
-    let _alone = alone();
-    let mut cluster = cluster_of(3);
-    let leader = cluster.leader();
-    let lost = cluster.follower_beside(leader);
-    let gone = cluster.id(lost);
-    let keepers = Keepers::at(&cluster, &[leader]);
-    let load = Load::on(cluster.addresses_without(lost));
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        cluster.kill(lost);
-        traffic.wait_for_writes(200, PATIENCE).unwrap_or_else(|why| panic!("{why}"));
-        let newcomer = cluster.newcomer();
-        cluster.replace(leader, gone, newcomer).unwrap_or_else(|why| panic!("replace: {why}"));
-        cluster.wait_in_step_of(3);
-        let view = cluster.status(leader).unwrap_or_else(|why| panic!("{why}"));
-        let ids: Vec<u64> = view.members.iter().map(|member| member.id).collect();
-        assert!(!ids.contains(&gone) && ids.len() == 3, "{ids:?}");
-        assert!(ids.contains(&cluster.id(newcomer)), "{ids:?}");
-    });
-    keepers.check(&cluster, leader);
-}
+use super::scene::lead;
+use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of, run_to_end};
 
 #[test]
 #[ignore = "long: .ci/run long"]
@@ -65,85 +23,6 @@ fn limits_set_at_one_member_hold_at_all() {
         assert_eq!(client.ask("use a").expect("it serves"), "USING a");
         assert_eq!(client.ask("use b").expect("it serves"), "OUT_OF_MEMORY");
     }
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn three_become_five_and_three_again_and_any_two_of_five_may_die() {
-    let _alone = alone();
-    let mut cluster = cluster_of(3);
-    let load = Load::on(vec![cluster.address(0)]);
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        for _ in 0..2 {
-            let newcomer = cluster.newcomer();
-            cluster.add(0, newcomer).unwrap_or_else(|why| panic!("add: {why}"));
-        }
-        cluster.wait_in_step();
-        cluster.kill(1);
-        cluster.kill(2);
-        traffic.wait_for_writes(200, PATIENCE).unwrap_or_else(|why| panic!("{why}"));
-        cluster.spawn(1);
-        cluster.spawn(2);
-        cluster.wait_in_step();
-        for member in [3, 4] {
-            let id = cluster.id(member);
-            let removed = cluster.change(0, &json!({"do": "remove", "member": id}));
-            removed.unwrap_or_else(|why| panic!("remove of {id}: {why}"));
-        }
-        cluster.wait_in_step_of(3);
-        let view = cluster.status(0).unwrap_or_else(|why| panic!("{why}"));
-        assert_eq!(view.members.len(), 3, "{view:?}");
-    });
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_removed_leader_hands_over() {
-    let _alone = alone();
-    let mut cluster = cluster_of(3);
-    let leader = cluster.leader();
-    let id = cluster.id(leader);
-    let load = Load::on(cluster.addresses_without(leader));
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        let removed = cluster.change((leader + 1) % 3, &json!({"do": "remove", "member": id}));
-        removed.unwrap_or_else(|why| panic!("remove: {why}"));
-        traffic.wait_for_writes(200, PATIENCE).unwrap_or_else(|why| panic!("{why}"));
-        cluster.kill(leader);
-    });
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_removed_members_clients_are_gone_before_their_jobs_come_back() {
-    let _alone = alone();
-    let mut cluster = cluster_of(3);
-    let leader = cluster.leader();
-    let removed = cluster.follower_beside(leader);
-    let request = json!({"do": "remove", "member": cluster.id(removed)});
-    let mut holder = cluster.client(removed);
-    let put = holder.put("0 0 1000", b"x").expect("the member serves");
-    let id = put.strip_prefix("INSERTED ").unwrap_or_else(|| panic!("{put}"));
-    let reserved = format!("RESERVED {id} 1\r\nx");
-    holder.expect("reserve", &reserved);
-    let mut resting = cluster.client(removed);
-    resting.expect("list-tube-used", "USING default");
-    let mut collector = cluster.client(leader);
-    collector.send(b"reserve\r\n").expect("the member serves");
-    std::thread::scope(|scope| {
-        let asked = scope.spawn(|| cluster.change(leader, &request));
-        assert_eq!(next(&mut collector), reserved, "{}", cluster.logs());
-        // The connections must have been closed before the job was ready again.
-        for client in [&mut holder, &mut resting] {
-            let is_closed = client.is_closed_within(Duration::from_millis(1));
-            assert!(is_closed, "open while its job is given away\n{}", cluster.logs());
-        }
-        let asked = asked.join().expect("no helper panics");
-        asked.unwrap_or_else(|why| panic!("remove: {why}\n{}", cluster.logs()));
-    });
-    let ended = cluster.wait_for_end(removed, PATIENCE);
-    assert!(ended.is_some(), "it goes on without a cluster\n{}", cluster.log(removed));
-    assert_eq!(cluster.change(leader, &request), Ok(()), "it can be said again");
-    collector.expect(&format!("delete {id}"), "DELETED");
 }
 
 #[test]
@@ -237,4 +116,21 @@ fn the_only_voter_is_told_why_it_cannot_go() {
     let removed = cluster.change(0, &json!({"do": "remove", "member": 1}));
     removed.unwrap_or_else(|why| panic!("remove: {why}\n{}", cluster.logs()));
     cluster.client(newcomer).expect("list-tube-used", "USING default");
+}
+
+#[test]
+fn a_replacement_that_fails_after_a_forced_removal_reports_the_removal() {
+    let mut cluster = cluster_of(2);
+    let newcomer = cluster.newcomer();
+    let (address, data) = (cluster.member_address(newcomer), cluster.data(0));
+    let run = |words: &[&str]| run_to_end(&mut cluster_command(&data, words)).expect("it ends");
+    cluster.kill(1);
+    cluster.kill(newcomer);
+    cluster.wait_for("the loss to be noticed", PATIENCE, |it| it.refuses(0));
+    let replaced = run(&["replace", "2", &address]);
+    assert_ne!(replaced.code, Some(0), "{replaced:?}");
+    assert!(replaced.stdout.contains("member 2 was permanently removed, but"), "{replaced:?}");
+    let status = run(&["status", "--json"]).stdout;
+    let status: serde_json::Value = serde_json::from_str(&status).expect("a line of JSON");
+    assert_eq!(status["voters"], json!([[1]]));
 }

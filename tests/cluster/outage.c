@@ -2,7 +2,6 @@
  * and acts as a firewall. Files in the directory $OUTAGE control both:
  *
  *   NAME          the IP address of NAME, or "hang"; anything else fails the lookup
- *   slow          every lookup takes 5 s, as with a silent first name server
  *   no-ipv6-route every name also has an IPv6 address, to which there is no route
  *   block-PID-IP  the process PID cannot open new connections to IP
  */
@@ -28,7 +27,6 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     char path[4096], answer[64];
     struct in_addr parsed;
     snprintf(path, sizeof path, "%s/%s", getenv("OUTAGE"), name);
-    if (has_file("slow")) sleep(5);
     for (;;) {
         FILE *file = fopen(path, "r");
         if (!file) return EAI_NONAME;

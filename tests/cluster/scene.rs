@@ -5,35 +5,17 @@ use std::time::Duration;
 use beanpole_chaos::history::History;
 use serde_json::json;
 
-use crate::support::{
-    Client, Cluster, ClusterOptions, Load, PATIENCE, Traffic, Verdict, cluster_options, left_out,
-};
+use crate::support::{Client, Cluster, Load, PATIENCE, Traffic, Verdict};
 
 /// The writes before and after each fault. There are enough for all connections.
 const WRITES_AROUND: u64 = 200;
 
-/// A cluster that can be partitioned. Prints a note and returns `None` if this machine lacks something.
-pub(super) fn cabled() -> Option<Cluster> {
-    let options = ClusterOptions { has_cables: true, ..cluster_options() };
-    match Cluster::start_with(options) {
-        Ok(cluster) => Some(cluster),
-        Err(why) => {
-            left_out(&format!("members that are cut off from each other: {why}"));
-            None
-        }
-    }
-}
-
-/// Makes `member` the leader.
+/// Makes `member` the leader. A transfer is repeated, because on a busy machine the member may be too slow for it.
 pub(super) fn lead(cluster: &mut Cluster, member: usize) {
-    let leader = cluster.leader();
-    if leader == member {
-        return;
-    }
-    let id = cluster.id(member);
-    let asked = cluster.change(leader, &json!({"do": "transfer", "to": id}));
-    asked.unwrap_or_else(|why| panic!("transfer: {why}\n{}", cluster.logs()));
-    cluster.wait_for("the member to lead", PATIENCE, |it| it.leader_now() == Some(member));
+    let transfer = json!({"do": "transfer", "to": cluster.id(member)});
+    cluster.wait_for("the member to lead", 3 * PATIENCE, |it| {
+        it.change(member, &transfer).is_ok() && it.leader_now() == Some(member)
+    });
 }
 
 /// Clients whose state must survive the faults of other members: each has a reserve that waits, a reserved

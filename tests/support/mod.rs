@@ -15,11 +15,11 @@ mod server;
 mod time;
 
 pub(crate) use agent::{agent_before, agent_before_one, agent_of};
-pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
+pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap};
 pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use beanpole_testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
-    Random, Server, ServerOptions, Transport, Way, can_worsen, free_port,
+    Random, Server, ServerOptions, Transport, free_port,
 };
 pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
 pub(crate) use exclusion::{Lock, alone, one_of, take_ports};

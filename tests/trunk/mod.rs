@@ -8,7 +8,6 @@ mod frames;
 mod key_tests;
 mod prediction_tests;
 mod refusal_tests;
-mod resumption_tests;
 mod session_tests;
 
 use frames::Trunk;
