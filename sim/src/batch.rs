@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 49] = [
+const COVERAGE: [&str; 48] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -32,7 +32,6 @@ const COVERAGE: [&str; 49] = [
     "job kept after its host and the leader lost power",
     "job kept after its host lost power",
     "job of a killed agent freed",
-    "job of a silent agent freed at level 6",
     "job of a silent agent freed by --lease",
     "jobs evicted",
     "joint configuration",

@@ -65,7 +65,7 @@ pub struct Setup {
     /// Members end for a repair, and the run has to start them again. Otherwise they only report damage.
     pub repairs: bool,
     /// The cluster begins at the level of the last release, and stays there unless its upgrade is finished.
-    pub is_at_level_6: bool,
+    pub is_at_floor: bool,
 }
 
 /// The options of an agent.
@@ -98,7 +98,7 @@ impl Setup {
             timing: Timing::default(),
             close_without_majority: true,
             repairs: false,
-            is_at_level_6: false,
+            is_at_floor: false,
             checkpoints: CheckpointLimits { log_bytes_min: 256 << 20, replay_ops_max: 1_000_000 },
         }
     }
@@ -147,11 +147,11 @@ impl Cluster {
     /// Starts the first member, and adds others until there are `voters`.
     pub async fn start(setup: Setup, voters: usize) -> Result<Rc<Self>> {
         let cluster = Self::new(setup);
-        if cluster.setup.is_at_level_6 {
+        if cluster.setup.is_at_floor {
             begin_old_directory(cluster.hosts[0].machine.disk())?;
         }
         cluster.spawn(0);
-        if cluster.setup.members > 1 && !cluster.setup.is_at_level_6 {
+        if cluster.setup.members > 1 && !cluster.setup.is_at_floor {
             cluster.until_waiting(0).await?;
             cluster.order(0, Request::Init { addresses: Vec::new() }).await?;
         }
@@ -167,7 +167,7 @@ impl Cluster {
 
     /// Checks that the cluster is at the level that its setup asks for.
     pub async fn expect_first_level(&self) -> Result<()> {
-        let wanted = if self.setup.is_at_level_6 { Level::FLOOR } else { Level::NEWEST };
+        let wanted = if self.setup.is_at_floor { Level::FLOOR } else { Level::NEWEST };
         let is_there = async || self.status(0).await?.level.filter(|it| *it == wanted.0).map(drop);
         until(&format!("level {}", wanted.0), is_there).await
     }

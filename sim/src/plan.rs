@@ -53,7 +53,7 @@ impl Plan {
                 log_bytes_min: pick(&[32 << 10, 128 << 10, 64 << 20]),
                 replay_ops_max: pick(&[200, 1_000, 100_000]),
             },
-            is_at_level_6: once_in(6),
+            is_at_floor: once_in(6),
             ..Setup::of(members)
         };
         let faults = if once_in(12) { Vec::new() } else { faults(&setup) };

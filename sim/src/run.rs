@@ -100,7 +100,7 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
     if let Some(trial) = run.plan.late_trial {
         trial.run(&run.cluster).await?;
     }
-    if run.plan.has_pools && !run.plan.setup.is_at_level_6 && once_in(2) {
+    if run.plan.has_pools && once_in(2) {
         actors::share_time(&run.cluster, pick(&[1, 2]), async || Ok(())).await?;
     }
     run.cluster.expect_first_level().await

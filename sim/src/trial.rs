@@ -153,12 +153,11 @@ impl SilentHost {
         }
         let cause = match mishap {
             Mishap::Kill => Cause::Kill,
-            Mishap::PowerLossWithLeader => Cause::SilenceWithMember,
             _ => Cause::Silence,
         };
-        let (lease, has_rule) = (lease.map(Duration::from_secs), !cluster.setup.is_at_level_6);
+        let lease = lease.map(Duration::from_secs);
         let (began, was_reset) = (self.began, network::resets() > self.earlier_resets);
-        let absence = Absence { cause, lease, has_rule, was_reset, began, ended, faults_ended };
+        let absence = Absence { cause, lease, was_reset, began, ended, faults_ended };
         for (id, hold) in &self.jobs {
             if let Some(violation) = hold.violation(&absence) {
                 bail!("job {id} after {mishap:?}: {violation}; {hold:?}, {absence:?}");
@@ -212,9 +211,8 @@ impl SilentHost {
         let case = match self.trial.mishap {
             Mishap::Kill => "job of a killed agent freed",
             _ if absence.was_reset => return,
-            _ if !absence.has_rule && is_lost => "job of a silent agent freed at level 6",
             _ if absence.lease.is_some() && is_lost => "job of a silent agent freed by --lease",
-            _ if !absence.has_rule || absence.lease.is_some() || held < LAPSE_MILLIS => return,
+            _ if absence.lease.is_some() || held < LAPSE_MILLIS => return,
             Mishap::Partition | Mishap::Deaf | Mishap::Mute => "job finished after a partition",
             Mishap::Pause => "job finished after a pause of its host",
             Mishap::PowerLoss => "job kept after its host lost power",

@@ -28,8 +28,6 @@ pub enum Cause {
     Kill,
     /// Members hear nothing of it.
     Silence,
-    /// A member, which may carry its sessions, falls silent with it.
-    SilenceWithMember,
 }
 
 /// The time in which an agent is away.
@@ -39,8 +37,6 @@ pub struct Absence {
     pub cause: Cause,
     /// Its `--lease`.
     pub lease: Option<Duration>,
-    /// Whether the cluster's level has the holding rule.
-    pub has_rule: bool,
     /// Whether the network may have reset its connections, which members cannot tell from the end of its process.
     pub was_reset: bool,
     /// When it left.
@@ -70,7 +66,7 @@ pub struct Hold {
 impl Absence {
     /// Whether the end of the lease counts as proof that the workers are gone.
     fn ends_sessions(&self) -> bool {
-        self.cause == Cause::Kill || self.lease.is_some() || !self.has_rule
+        self.cause == Cause::Kill || self.lease.is_some()
     }
 
     fn lease(&self) -> Duration {
@@ -116,8 +112,6 @@ impl Hold {
         let began = absence.after_faults(absence.began);
         let by_absence = match absence.cause {
             Cause::Kill => began.after(absence.lease() + SLACK),
-            // Before the rule, only a member's return or removal ends the sessions that it carries.
-            Cause::SilenceWithMember if !absence.has_rule => NEVER,
             _ if absence.ends_sessions() => began.after(DETECTION_MAX + absence.lease() + SLACK),
             _ => began.max(ttr_end).after(OVERDUE_MAX),
         };
@@ -138,15 +132,7 @@ mod tests {
     /// An agent without options falls silent for good at 100 s.
     fn silence() -> Absence {
         let (cause, began) = (Cause::Silence, at(100));
-        Absence {
-            cause,
-            lease: None,
-            has_rule: true,
-            was_reset: false,
-            began,
-            ended: None,
-            faults_ended: None,
-        }
+        Absence { cause, lease: None, was_reset: false, began, ended: None, faults_ended: None }
     }
 
     /// The first and the last second in which a job that was reserved at 90 s may be lost, up to 999.
@@ -163,20 +149,15 @@ mod tests {
 
     #[test]
     fn a_loss_that_is_too_early_or_too_late_is_noticed() {
-        let with_member = Absence { cause: Cause::SilenceWithMember, ..silence() };
         let leased = Absence { lease: Some(Duration::from_secs(3)), ..silence() };
         let table = [
             (silence(), 600, false, Some((690, 691))),
             (silence(), 600, true, Some((690, 720))),
             (silence(), 1, true, Some((110, 130))),
-            (with_member, 600, false, Some((690, 691))),
-            (with_member, 1, true, Some((110, 130))),
             (Absence { cause: Cause::Kill, ..silence() }, 600, true, Some((110, 111))),
             (leased, 600, false, Some((103, 110))),
             (Absence { was_reset: true, ..silence() }, 600, false, Some((110, 691))),
             (leased, 5, false, Some((95, 96))),
-            (Absence { has_rule: false, ..silence() }, 600, false, Some((110, 117))),
-            (Absence { has_rule: false, ..with_member }, 600, true, Some((110, 999))),
             (Absence { ended: Some(at(104)), ..silence() }, 1, true, None),
             (Absence { ended: Some(at(600)), ..silence() }, 600, true, None),
             (Absence { ended: Some(at(108)), ..silence() }, 1, true, Some((110, 999))),

@@ -12,7 +12,7 @@ const BODY_BYTES: usize = 900;
 /// The weights of the two tubes of a pool.
 const WEIGHTS: [u64; 2] = [1, 3];
 
-/// What a pool charges for a running job from level 7, milliseconds.
+/// What a pool charges for a running job, milliseconds.
 pub(super) const DEPOSIT: u64 = 5_000;
 /// The least that it charges for a finished one.
 const CHARGE_MIN: u64 = 5;
@@ -34,8 +34,8 @@ pub async fn overrun(
 ) -> Result<()> {
     let tube = format!("ops.slow.{round}");
     cluster.set_rules(&tube, &["max_reserved=1", "max_failures=1"]).await?;
-    // From level 7, `max_reserved` implies `overrun`.
-    if cluster.setup.is_at_level_6 || once_in(2) {
+    // `max_reserved` implies `overrun`.
+    if once_in(2) {
         cluster.set_rules(&tube, &["overrun=1h"]).await?;
     }
     let (mut worker, mut rival) = (watcher(cluster, &tube).await?, watcher(cluster, &tube).await?);
@@ -60,7 +60,7 @@ pub async fn overrun(
 }
 
 /// A worker collects the jobs of a pool, and finishes only some. Each must come from the tube with the least load.
-/// From level 7, the time of the finished jobs counts too.
+/// The time of the finished jobs counts too.
 pub async fn share_workers(
     cluster: &Cluster,
     round: u32,
@@ -86,7 +86,7 @@ pub async fn share_workers(
             for id in held[1].drain(..) {
                 worker.expect(&format!("delete {id}"), "DELETED").await?;
             }
-            charged = if cluster.setup.is_at_level_6 { 0 } else { millis() - began + CHARGE_MIN };
+            charged = millis() - began + CHARGE_MIN;
         }
         worker.send("reserve-with-timeout 50").await?;
         let id = worker.reserved().await?;

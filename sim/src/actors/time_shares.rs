@@ -1,4 +1,4 @@
-//! A pool with fewer workers than busy tubes, whose jobs take very different times. It needs level 7.
+//! A pool with fewer workers than busy tubes, whose jobs take very different times.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -153,7 +153,7 @@ pub fn all() -> Vec<Scenario> {
             shares_and_coalescing_survive_failovers_and_snapshots,
             overdue_jobs_and_shared_workers_survive_failovers_and_snapshots,
             time_is_shared_through_failovers_and_snapshots,
-            pools_change_from_workers_to_time_when_the_level_rises,
+            a_pool_goes_on_when_the_level_rises,
             a_backup_frees_overdue_jobs_and_keeps_their_rules,
             only_a_new_rate_or_a_restored_backup_allows_another_burst,
             a_resumed_wait_for_a_pool_has_the_new_permissions;
@@ -184,8 +184,7 @@ pub fn all() -> Vec<Scenario> {
         silence:
             a_silent_agent_keeps_its_jobs_until_their_ttr,
             a_job_is_finished_after_ten_minutes_of_silence,
-            a_silent_agent_with_a_lease_loses_its_jobs,
-            a_silent_agent_loses_its_jobs_at_level_6;
+            a_silent_agent_with_a_lease_loses_its_jobs;
         sockets:
             simulated_sockets_behave_as_those_of_linux,
             a_client_gives_up_no_earlier_than_its_limit;

@@ -30,6 +30,7 @@ pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() ->
         is_first: false,
         after: None,
         limit: None,
+        operator: None,
     };
     let reply = cluster.ask(deposed, Request::ChangeJobs(clear)).await;
     let is_done = matches!(reply, Some(Reply::JobsChanged(_)));

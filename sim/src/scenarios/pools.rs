@@ -124,10 +124,10 @@ pub(super) async fn time_is_shared_through_failovers_and_snapshots() -> Result<(
     share_time(&cluster, 2, reload).await
 }
 
-/// The pool of level 6 keeps its jobs reserved across the rise, and members load its state afterwards.
-pub(super) async fn pools_change_from_workers_to_time_when_the_level_rises() -> Result<()> {
+/// A pool keeps its jobs reserved across the rise, and members load its state afterwards.
+pub(super) async fn a_pool_goes_on_when_the_level_rises() -> Result<()> {
     let tokens = TokensFile::new()?;
-    let cluster = start_from(&tokens, Setup { is_at_level_6: true, ..Setup::of(3) }).await?;
+    let cluster = start_from(&tokens, Setup { is_at_floor: true, ..Setup::of(3) }).await?;
     share_workers(&cluster, 0, async || fail_over(&cluster).await).await?;
     cluster.set_rules("ops.old.*", &["pool=ops.old"]).await?;
     let (mut holder, job) = holder(&cluster, AGENT, "ops.old.a", 600).await?;

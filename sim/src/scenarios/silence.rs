@@ -27,8 +27,3 @@ pub(super) async fn a_job_is_finished_after_ten_minutes_of_silence() -> Result<(
 pub(super) async fn a_silent_agent_with_a_lease_loses_its_jobs() -> Result<()> {
     suffer_all(&*three().await?, Some(10), 25_000).await
 }
-
-pub(super) async fn a_silent_agent_loses_its_jobs_at_level_6() -> Result<()> {
-    let cluster = three_of(Setup { is_at_level_6: true, ..Setup::of(3) }).await?;
-    suffer_all(&cluster, None, 25_000).await
-}
