@@ -111,7 +111,7 @@ impl Case {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_action_takes_only_the_jobs_of_its_question_and_a_repetition_shows_the_first_result() {
     let mut scene = Scene::new();
     println!(
@@ -144,7 +144,7 @@ fn an_action_takes_only_the_jobs_of_its_question_and_a_repetition_shows_the_firs
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_failover_changes_no_job_twice_and_the_result_says_what_is_known() {
     let mut scene = Scene::new();
     println!("| Action | Interface | Changed of {MANY} | The result says |");
@@ -177,7 +177,7 @@ fn a_failover_changes_no_job_twice_and_the_result_says_what_is_known() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_job_that_was_reserved_at_the_question_is_not_taken_unless_the_question_said_so() {
     let mut scene = Scene::new();
     for (tube, filter, changed) in

@@ -81,7 +81,7 @@ fn time_tubes(tubes: u64, times: &mut Times) {
 }
 
 #[test]
-#[ignore = "long: .ci/run scale"]
+#[ignore = "release: scale"]
 fn actions_and_listings_grow_no_faster_than_their_input() {
     let _alone = alone();
     let [small, large] = [1, 10].map(|factor| {

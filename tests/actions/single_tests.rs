@@ -18,7 +18,7 @@ impl Scene {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_form_that_is_sent_twice_during_a_failover_acts_once_or_says_that_it_does_not_know() {
     let mut scene = Scene::new();
     scene.output("tube set run schedule=@yearly");
@@ -51,7 +51,7 @@ fn a_form_that_is_sent_twice_during_a_failover_acts_once_or_says_that_it_does_no
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_put_of_the_command_line_is_never_repeated_after_a_failover() {
     let mut scene = Scene::new();
     for round in 0..PUT_FAILOVERS {
@@ -70,7 +70,7 @@ fn a_put_of_the_command_line_is_never_repeated_after_a_failover() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_command_that_sets_something_survives_a_failover_and_can_be_repeated() {
     let mut scene = Scene::new();
     for (line, look, words) in [
@@ -101,7 +101,7 @@ fn a_command_that_sets_something_survives_a_failover_and_can_be_repeated() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_pause_of_a_pattern_covers_new_tubes_until_they_are_resumed() {
     let mut scene = Scene::new();
     scene.output("tube pause *");

@@ -79,7 +79,7 @@ fn outlasts_an_outage_and_a_full_queue(lan: &mut Lan) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn haproxy_avoids_a_draining_agent_and_closes_no_connection() {
     let _alone = alone();
     let Some(mut lan) = Lan::start(Way::HaProxy) else { return };
@@ -98,7 +98,7 @@ fn haproxy_avoids_a_draining_agent_and_closes_no_connection() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn keepalived_moves_the_address_after_a_drain_and_not_back() {
     let _alone = alone();
     let Some(mut lan) = Lan::start(Way::Keepalived) else { return };

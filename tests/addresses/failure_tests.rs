@@ -32,19 +32,19 @@ enum Fault {
 }
 
 #[test]
-#[ignore = "long: .ci/run addresses"]
+#[ignore = "release: addresses"]
 fn a_list_of_agents_loses_no_job() {
     try_each_fault(Way::List);
 }
 
 #[test]
-#[ignore = "long: .ci/run addresses"]
+#[ignore = "release: addresses"]
 fn haproxy_loses_no_job_and_serves_again_in_time() {
     try_each_fault(Way::HaProxy);
 }
 
 #[test]
-#[ignore = "long: .ci/run addresses"]
+#[ignore = "release: addresses"]
 fn keepalived_loses_no_job_and_serves_again_in_time() {
     try_each_fault(Way::Keepalived);
 }

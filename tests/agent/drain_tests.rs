@@ -271,7 +271,7 @@ fn a_drain_waits_for_the_first_job_of_a_consumer_that_polls_while_it_works() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_drain_has_no_limit_but_the_ttr_even_in_an_outage() {
     let (cluster, mut lost) = (cluster_of(1), cluster_of(1));
     let mut host = AppHost::before(&cluster, "");

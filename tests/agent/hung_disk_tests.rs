@@ -24,7 +24,7 @@ impl Drop for Frozen<'_> {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn an_agent_serves_while_it_cannot_save_a_change_of_members() {
     let _alone = alone();
     let disk = match LoopDisk::mount(32 << 20) {

@@ -20,7 +20,7 @@ fn sleeps(pid: u32) -> f64 {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn members_and_agents_rest_also_after_a_failover() {
     let _alone = alone();
     let mut cluster = cluster_of(3);

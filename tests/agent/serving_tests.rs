@@ -86,7 +86,7 @@ fn jobs_are_ready_at_once_when_their_agent_stops() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_thousand_idle_connections_take_less_than_10_mib() {
     let cluster = cluster_of(1);
     let agent = agent_before(&cluster);

@@ -28,7 +28,7 @@ fn an_open_connection_follows_the_job_size_of_the_members() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn connections_see_each_other_with_the_timeouts_for_slow_disks() {
     let scratch = tempfile::tempdir().unwrap();
     let library = slow_fsync(scratch.path(), Duration::from_millis(200)).unwrap();

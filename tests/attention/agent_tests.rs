@@ -38,7 +38,7 @@ fn a_job_that_is_too_big_for_an_agent_counts_at_a_member() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn an_agent_that_keeps_running_with_a_revoked_token_gets_advice() {
     let ((member, _server), app) = (Machine::created(""), Machine::new());
     let (token, port) = (member.invite(AGENT), app.port + 1);
@@ -55,7 +55,7 @@ fn an_agent_that_keeps_running_with_a_revoked_token_gets_advice() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
     let hosts = match Hosts::new(4) {
         Ok(hosts) => hosts,
@@ -134,7 +134,7 @@ fn filter_client_ports(hosts: &Hosts, verb: &str, members: &[&Machine]) {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn members_that_drain_cannot_take_over_an_agent() {
     let (scene, app) = (Scene::start(&[]), Machine::new());
     let (first, port) = (&scene.members[0], app.port + 1);

@@ -25,7 +25,7 @@ fn until(port: u16, kind: &str, is_there: bool) {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_server_reports_its_full_memory_its_descriptors_and_its_missing_workers() {
     let host = Machine::new();
     let (clients, port) = (host.port + 1, host.port + 80);
@@ -52,7 +52,7 @@ fn a_server_reports_its_full_memory_its_descriptors_and_its_missing_workers() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_member_reports_its_time_zones_its_certificate_file_and_its_low_disk() {
     let zones = tempfile::tempdir().unwrap();
     let install =
@@ -79,7 +79,7 @@ fn a_member_reports_its_time_zones_its_certificate_file_and_its_low_disk() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_member_whose_disk_hangs_is_reported_as_lagging() {
     let flags = ["--metrics", "0"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() }).unwrap();
@@ -95,7 +95,7 @@ fn a_member_whose_disk_hangs_is_reported_as_lagging() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_worker_that_hangs_while_it_watches_is_no_worker() {
     let (member, _server) = Machine::created("");
     let mut worker = Client::unix(&member.data().join("client.sock")).unwrap();
@@ -107,7 +107,7 @@ fn a_worker_that_hangs_while_it_watches_is_no_worker() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn three_crashes_in_a_row_are_a_problem_until_a_run_lasts() {
     let (member, mut server) = Machine::created("");
     for crashes in 1..=3 {
@@ -121,7 +121,7 @@ fn three_crashes_in_a_row_are_a_problem_until_a_run_lasts() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_dismissal_ends_with_its_cause() {
     let (member, server) = Machine::created("");
     let run = |line: &str| member.output(&format!("cluster {line} {MEMBER}"));
@@ -154,7 +154,7 @@ fn a_dismissal_ends_with_its_cause() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_backup_without_the_key_files_is_a_problem_and_does_not_count() {
     let (member, _server) = Machine::created("");
     let (key, aside) = (member.data().join("credentials/ca.key"), member.path("aside"));
@@ -167,7 +167,7 @@ fn a_backup_without_the_key_files_is_a_problem_and_does_not_count() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_run_file_that_cannot_be_written_is_a_problem() {
     let (member, _server) = Machine::created("--memory 96M");
     let runs = member.data().join("runs");
@@ -188,7 +188,7 @@ fn a_run_file_that_cannot_be_written_is_a_problem() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn cron_learns_of_a_worker_that_hangs_in_its_job() {
     let (member, _server) = Machine::created("");
     member.output("tube set * overrun=1h");
@@ -202,7 +202,7 @@ fn cron_learns_of_a_worker_that_hangs_in_its_job() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn cron_learns_of_puts_that_are_refused_for_a_minute_but_not_of_a_burst() {
     let servers = [(); 3].map(|()| Machine::created(""));
     let [(full, _), (draining, process), (healthy, _)] = &servers;

@@ -74,7 +74,7 @@ fn start_alertmanager(host: &Machine, routes: &str) -> Option<Process> {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn with_only_cron_a_frozen_member_ends_the_heartbeat_and_sends_a_mail() {
     let (scene, service, monitor) = (Scene::start(&[]), HeartbeatService::start(), Machine::new());
     let token = scene.members[0].invite("--monitor cron");
@@ -109,7 +109,7 @@ fn with_only_cron_a_frozen_member_ends_the_heartbeat_and_sends_a_mail() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn the_documented_route_sends_a_request_every_minute() {
     let (service, host) = (HeartbeatService::start(), Machine::new());
     let Some(_alertmanager) = start_alertmanager(&host, &service.recipe("# Route the heartbeat"))
@@ -134,7 +134,7 @@ fn the_documented_route_sends_a_request_every_minute() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_frozen_prometheus_ends_the_heartbeat() {
     let ((member, _server), service, host) =
         (Machine::created(""), HeartbeatService::start(), Machine::new());

@@ -28,7 +28,7 @@ fn until_problem(member: &Machine, limit: Duration, mut step: impl FnMut()) -> S
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_job_that_keeps_killing_its_worker_is_a_problem_until_the_named_rule_is_set() {
     let servers = [(); 3].map(|()| Machine::created(""));
     let [(poisoned, _), (slow, _), (healthy, _)] = &servers;
@@ -67,7 +67,7 @@ fn a_job_that_keeps_killing_its_worker_is_a_problem_until_the_named_rule_is_set(
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_hung_job_that_blocks_its_tube_is_a_problem_until_the_named_command_releases_it() {
     let (member, _server) = Machine::created("");
     member.output("tube set default max_reserved=1");
@@ -90,7 +90,7 @@ fn a_hung_job_that_blocks_its_tube_is_a_problem_until_the_named_command_releases
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn rare_puts_that_are_all_refused_are_a_problem_until_one_is_accepted() {
     let (member, _server) = Machine::created("");
     member.output("tube set default max_jobs=1");
@@ -110,7 +110,7 @@ fn rare_puts_that_are_all_refused_are_a_problem_until_one_is_accepted() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_queue_without_any_working_worker_is_a_problem_but_not_one_with_a_long_job() {
     let servers = [(); 2].map(|()| Machine::created(""));
     let [(busy, _), (stalled, _)] = &servers;
@@ -130,7 +130,7 @@ fn a_queue_without_any_working_worker_is_a_problem_but_not_one_with_a_long_job()
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn an_agent_whose_certificate_has_expired_is_one_problem_but_not_one_that_has_renewed_it() {
     let (first, _first) = Machine::created("--certificate-life 1m");
     let (second, apps) = (Machine::new(), [Machine::new(), Machine::new()]);
@@ -151,7 +151,7 @@ fn an_agent_whose_certificate_has_expired_is_one_problem_but_not_one_that_has_re
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn members_that_all_drain_are_a_problem_without_any_put() {
     let scene = Scene::start(&[]);
     scene.servers.iter().for_each(|it| it.signal(Signal::USR1).unwrap());
@@ -193,7 +193,7 @@ fn a_cluster_that_is_recovered_or_restored_to_one_member_is_a_problem_until_it_h
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_compaction_that_keeps_failing_is_a_problem_until_one_succeeds() {
     let (member, _server) = Machine::created("--memory 96M");
     let mut client = client(&member);
@@ -217,7 +217,7 @@ fn a_compaction_that_keeps_failing_is_a_problem_until_one_succeeds() {
 }
 
 #[test]
-#[ignore = "long: .ci/run attention"]
+#[ignore = "release: attention"]
 fn a_deleted_socket_is_a_problem() {
     let host = Machine::new();
     let _server = host.serve("-l unix:socket", "ready, listening");

@@ -137,7 +137,7 @@ fn without_a_majority_a_backup_is_refused_unless_it_may_be_stale() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn backups_have_what_was_acknowledged_while_members_are_killed() {
     let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
@@ -167,7 +167,7 @@ fn backups_have_what_was_acknowledged_while_members_are_killed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_restored_directory_begins_a_new_cluster() {
     let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");

@@ -23,7 +23,7 @@ const SURE_JOBS: usize = 100;
 const WORK_OF_TWO: Duration = Duration::from_secs(2);
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_recovered_cluster_has_everything_up_to_the_moment_that_it_names() {
     let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
@@ -55,7 +55,7 @@ fn a_recovered_cluster_has_everything_up_to_the_moment_that_it_names() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_of_the_lost_cluster_is_refused_by_name() {
     let mut cluster = cluster_of(2);
     (0..2).for_each(|member| cluster.kill(member));

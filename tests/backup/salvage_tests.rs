@@ -189,7 +189,7 @@ fn jobs_are_recovered_from_each_kind_of_damage() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
     use Damage::{MissingRun, Run, Text};
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
@@ -220,7 +220,7 @@ fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_checkpoint_that_exceeds_the_memory_of_recover_is_recovered() {
     const LONG_JOBS: usize = 2000;
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");

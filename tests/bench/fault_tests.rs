@@ -113,7 +113,7 @@ fn an_agent_that_drains_and_restarts_loses_nothing() {
 }
 
 #[test]
-#[ignore = "long: .ci/run planted"]
+#[ignore = "release: planted"]
 fn a_planted_bug_loses_jobs() {
     // Each kill is likely, but not certain, to fall between an acknowledgement and its write.
     const KILLS: usize = 5;

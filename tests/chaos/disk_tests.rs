@@ -25,7 +25,7 @@ fn with_disks() -> ClusterOptions {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn acknowledged_jobs_survive_a_power_failure_of_all_members() {
     let Some(mut cluster) = cluster_for(Kind::PowerLoss, with_disks()) else {
         return;
@@ -82,7 +82,7 @@ fn acknowledged_jobs_survive_a_torn_write_that_later_ones_have_overtaken() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_leader_whose_sync_fails_ends_and_comes_back() {
     let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::FailedSync, cluster_options()) else { return };
@@ -108,7 +108,7 @@ fn a_leader_whose_sync_fails_ends_and_comes_back() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn clients_of_an_agent_go_on_when_a_disk_hangs() {
     let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::HungDisk, cluster_options()) else { return };
@@ -152,7 +152,7 @@ fn a_leader_whose_disk_hangs_hands_over() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_whose_disk_is_slow_goes_on() {
     suffer_plainly(Kind::SlowDisk, Target::Follower, |cluster, installed| {
         assert!(cluster.is_running(only(installed)));
@@ -170,7 +170,7 @@ fn a_member_whose_disk_is_full_has_room_again_when_healed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_with_a_flipped_bit_in_its_log_serves_or_is_replaced() {
     let _alone = alone();
     suffer_plainly(Kind::FlipLog, Target::Follower, |_, installed| {
@@ -179,7 +179,7 @@ fn a_member_with_a_flipped_bit_in_its_log_serves_or_is_replaced() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_single_member_with_a_flipped_bit_in_its_log_loses_nothing() {
     let _alone = alone();
     let mut cluster = cluster_of(1);

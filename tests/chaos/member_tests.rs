@@ -6,7 +6,7 @@ use super::scene::{only, suffer, suffer_plainly};
 use crate::support::{ClusterOptions, cluster_options};
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn leadership_is_handed_to_another() {
     suffer_plainly(Kind::Transfer, Target::Leader, |cluster, installed| {
         assert!(installed.members.is_empty());
@@ -16,7 +16,7 @@ fn leadership_is_handed_to_another() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_that_lost_its_data_is_replaced_at_its_address() {
     suffer_plainly(Kind::Replace, Target::Leader, |cluster, installed| {
         assert!(!cluster.is_running(only(installed)));
@@ -24,7 +24,7 @@ fn a_member_that_lost_its_data_is_replaced_at_its_address() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn one_member_grows_to_three_over_cables() {
     for has_cables in [false, true] {
         let options = ClusterOptions { members: 1, has_cables, ..cluster_options() };

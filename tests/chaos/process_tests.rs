@@ -15,7 +15,7 @@ fn starts(cluster: &Cluster, member: usize) -> usize {
 const MEMBER_LIMIT_BYTES: u64 = 256 << 20;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn two_that_are_killed_are_down_until_healed() {
     suffer_plainly(Kind::Kill, Target::Two, |cluster, installed| {
         assert_eq!(installed.members.len(), 2);
@@ -26,7 +26,7 @@ fn two_that_are_killed_are_down_until_healed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_leader_that_is_restarted_is_another_process() {
     suffer_plainly(Kind::Restart, Target::Leader, |cluster, installed| {
         let member = only(installed);
@@ -45,7 +45,7 @@ fn all_that_are_frozen_answer_nobody() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_rolling_restart_ends_each_member_once() {
     suffer_plainly(Kind::Terminate, Target::All, |cluster, _| {
         for member in 0..3 {
@@ -56,7 +56,7 @@ fn a_rolling_restart_ends_each_member_once() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_that_the_kernel_kills_is_counted() {
     let _alone = alone();
     let memory_limit = Some(MEMBER_LIMIT_BYTES);
@@ -70,7 +70,7 @@ fn a_member_that_the_kernel_kills_is_counted() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn clocks_that_jump_are_named() {
     let options = ClusterOptions { has_clocks: true, ..cluster_options() };
     suffer(Kind::ClockJump, Target::All, options, |_, installed| {
@@ -79,7 +79,7 @@ fn clocks_that_jump_are_named() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_whose_clock_is_set_writes_another_time_into_its_log() {
     let _alone = alone();
     let options = ClusterOptions { has_clocks: true, ..cluster_options() };

@@ -30,7 +30,7 @@ fn a_leader_that_hears_nobody_or_is_not_heard_is_deposed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_leader_that_is_cut_off_is_deposed() {
     suffer(Kind::Isolate, Target::Leader, cabled(), |cluster, installed| {
         expect_it_deposed(cluster, installed);
@@ -60,7 +60,7 @@ fn a_leader_that_refuses_one_member_and_is_heard_by_another_goes_on_leading() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn with_all_directions_cut_no_member_serves() {
     let all = patterns().pop().expect("there are 64").target;
     assert_eq!((patterns().len(), all), (64, Target::Ways(63)));
@@ -71,7 +71,7 @@ fn with_all_directions_cut_no_member_serves() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_distance_between_members_makes_puts_slower() {
     suffer(Kind::Delay, Target::All, cabled(), |cluster, installed| {
         let delay = installed.note.split(' ').next().and_then(|number| number.parse().ok());
@@ -92,7 +92,7 @@ fn time_to_put(cluster: &Cluster, member: usize) -> Option<Duration> {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn members_that_come_later_are_as_far_away_as_the_others() {
     let round_trip = Duration::from_millis(20);
     let distance = Way::of_round_trip(round_trip);
@@ -106,7 +106,7 @@ fn members_that_come_later_are_as_far_away_as_the_others() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_cluster_survives_packet_loss() {
     let _alone = alone();
     suffer(Kind::Loss, Target::All, cabled(), |cluster, _| {
@@ -118,7 +118,7 @@ fn a_cluster_survives_packet_loss() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn connections_that_are_reset_end() {
     for options in [cluster_options(), cabled()] {
         let kind = Kind::Reset;
@@ -131,7 +131,7 @@ fn connections_that_are_reset_end() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_fault_that_the_cluster_cannot_have_is_refused() {
     let mut cluster = cluster_of(1);
     for kind in [Kind::Isolate, Kind::Delay, Kind::PowerLoss, Kind::OomKill, Kind::ClockJump] {
@@ -143,7 +143,7 @@ fn a_fault_that_the_cluster_cannot_have_is_refused() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn faults_that_overlap_are_taken_back_each_by_itself() {
     let Some(mut cluster) = cluster_for(Kind::Isolate, cabled()) else { return };
     let mut random = Random::new(1);
@@ -166,7 +166,7 @@ fn faults_that_overlap_are_taken_back_each_by_itself() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn faults_that_keep_each_other_from_healing_are_healed_together() {
     let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::Isolate, cabled()) else { return };
@@ -191,7 +191,7 @@ fn faults_that_keep_each_other_from_healing_are_healed_together() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn recover_undoes_faults_that_were_not_healed() {
     let Some(mut cluster) = cluster_for(Kind::Delay, cabled()) else { return };
     let mut random = Random::new(1);

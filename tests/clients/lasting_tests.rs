@@ -46,25 +46,25 @@ impl Loss {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn greenstalk_sees_no_error_while_members_are_lost() {
     lasts(&GREENSTALK);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pheanstalk_sees_no_error_while_members_are_lost() {
     lasts(&PHEANSTALK);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn beaneater_sees_no_error_while_members_are_lost() {
     lasts(&BEANEATER);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn jackd_sees_no_error_while_members_are_lost() {
     lasts(&JACKD);
 }

@@ -23,7 +23,7 @@ use crate::support::{
 const DELIVERIES_MAX: usize = 5;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_python_programs_outlast_restarts_and_give_up_a_bad_job() {
     if GREENSTALK.is_there_for("plain programs") {
         let scene = Scene::new();
@@ -34,7 +34,7 @@ fn the_python_programs_outlast_restarts_and_give_up_a_bad_job() {
 
 /// The pheanstalk of Debian 12 has an older interface.
 #[test]
-#[ignore = "long: .ci/run recipes"]
+#[ignore = "release: recipes"]
 fn current_pheanstalk_programs_outlast_restarts_and_give_up_a_bad_job() {
     if PHEANSTALK.is_there_for("plain programs") {
         let scene = Scene::new();
@@ -44,7 +44,7 @@ fn current_pheanstalk_programs_outlast_restarts_and_give_up_a_bad_job() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_go_programs_outlast_restarts_and_give_up_a_bad_job() {
     if run(go().args(["list", "-deps", "github.com/prep/beanstalk"])).is_err() {
         return left_out("plain programs: go with prep/beanstalk is not installed");
@@ -57,7 +57,7 @@ fn the_go_programs_outlast_restarts_and_give_up_a_bad_job() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn jobs_with_equal_ids_on_several_servers_arrive_once_and_in_order() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("several source servers: beanstalkd is not installed");

@@ -17,25 +17,25 @@ const KILLED_FOR: Duration = Duration::from_secs(2);
 const FROZEN_FOR: Duration = Duration::from_secs(6);
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn greenstalk_goes_on_at_another_member() {
     goes_on(&GREENSTALK);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pheanstalk_goes_on_at_another_member() {
     goes_on(&PHEANSTALK);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn beaneater_goes_on_at_another_member() {
     goes_on(&BEANEATER);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn jackd_goes_on_at_another_member() {
     goes_on(&JACKD);
 }

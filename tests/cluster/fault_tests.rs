@@ -29,7 +29,7 @@ fn clients_of_others_do_not_notice_a_killed_leader() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_hung_disk_is_a_pause_for_clients_of_others() {
     let _alone = alone();
     let mut cluster = cluster_of(3);

@@ -134,7 +134,7 @@ fn expect_recovery(cluster: &mut Cluster) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn clients_do_not_notice_a_follower_with_a_full_disk_and_it_recovers() {
     let _alone = alone();
     let Some((disk, mut cluster)) = on_small_disk("a follower with a full disk") else { return };
@@ -160,7 +160,7 @@ fn clients_do_not_notice_a_follower_with_a_full_disk_and_it_recovers() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_follower_that_restarts_on_a_full_disk_comes_back_when_there_is_room() {
     let _alone = alone();
     let what = "a follower that restarts on a full disk";
@@ -183,7 +183,7 @@ fn a_follower_that_restarts_on_a_full_disk_comes_back_when_there_is_room() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_leader_with_a_full_disk_hands_over() {
     let _alone = alone();
     let Some((disk, mut cluster)) = on_small_disk("a leader with a full disk") else { return };
@@ -210,7 +210,7 @@ fn a_leader_with_a_full_disk_hands_over() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_with_space_does_not_fill_the_disks_of_its_quorum() {
     let _alone = alone();
     fill_and_drain(false);
@@ -263,7 +263,7 @@ fn fill_and_drain(is_one_frozen: bool) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_may_not_stop_while_puts_need_its_disk_space() {
     let _alone = alone();
     let disk = match LoopDisk::mount(DISK_BYTES) {
@@ -283,7 +283,7 @@ fn a_member_may_not_stop_while_puts_need_its_disk_space() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_returning_member_needs_no_space_for_jobs_that_are_finished() {
     let _alone = alone();
     let disk = match LoopDisk::mount(DISK_BYTES / 2) {

@@ -8,7 +8,7 @@ use super::scene::lead;
 use crate::support::{Cluster, PATIENCE, alone, cluster_of, wait_for_log};
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_without_a_majority_ends_when_it_is_asked() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -38,7 +38,7 @@ fn a_member_without_a_majority_ends_when_it_is_asked() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
     let _alone = alone();
     let mut cluster = cluster_of(3);

@@ -8,7 +8,7 @@ use super::scene::lead;
 use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of, run_to_end};
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn limits_set_at_one_member_hold_at_all() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -51,7 +51,7 @@ fn unsafe_changes_are_refused_with_a_reason() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn check_tells_by_exit_status_whether_a_member_may_stop() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -72,7 +72,7 @@ fn check_tells_by_exit_status_whether_a_member_may_stop() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_that_was_removed_while_it_was_down_learns_that_when_it_returns() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -93,7 +93,7 @@ fn a_member_that_was_removed_while_it_was_down_learns_that_when_it_returns() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_only_voter_is_told_why_it_cannot_go() {
     let _alone = alone();
     let mut cluster = cluster_of(1);

@@ -15,7 +15,7 @@ const DYING: usize = 2;
 const BATCH_JOBS: usize = 300;
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn each_of_two_builds_takes_over_and_sends_a_snapshot_to_the_other() {
     let _alone = alone();
     let flags = ["--checkpoint-ops-max", "1000"].map(str::to_owned).to_vec();

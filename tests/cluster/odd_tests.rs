@@ -72,19 +72,19 @@ fn expect_expulsion(odd: usize, leader: usize) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_follower_whose_state_differs_ends_itself() {
     expect_expulsion(2, 0);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_leader_whose_state_differs_ends_itself() {
     expect_expulsion(1, 1);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn of_five_members_the_two_that_differ_alike_leave() {
     let _alone = alone();
     let odd = [3, 4];
@@ -105,7 +105,7 @@ fn of_five_members_the_two_that_differ_alike_leave() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn if_two_members_differ_both_stay_and_report_it() {
     let _alone = alone();
     let odd = 2;

@@ -11,7 +11,7 @@ use crate::support::{Client, Cluster, PATIENCE, cluster_of, left_out};
 const PORT: u16 = 900;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_that_became_another_user_serves_again_when_the_majority_is_back() {
     if !rustix::process::geteuid().is_root() {
         return left_out("a member that becomes another user: this takes root");

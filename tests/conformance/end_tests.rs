@@ -63,7 +63,7 @@ fn the_end_of_a_connection_comes_before_the_next_one_at_a_follower() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_end_of_a_connection_to_the_leader_comes_before_the_next_one_at_a_follower() {
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();
@@ -79,7 +79,7 @@ fn the_end_of_a_connection_to_an_agent_comes_before_the_next_one() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_end_of_a_connection_to_an_agent_of_several_members_comes_before_the_next_one() {
     let cluster = cluster_of(3);
     let agent = agent_before(&cluster);

@@ -18,7 +18,7 @@ const SECTIONS_AT_ONCE: usize = 12;
 const CLUSTERS_AT_ONCE: usize = 6;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn transcripts_hold_for_beanstalkd() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("transcripts against beanstalkd, which is not installed");
@@ -32,13 +32,13 @@ fn transcripts_hold_for_beanpole() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn transcripts_hold_for_three_members() {
     run_all(Contender::Three);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn transcripts_hold_for_an_agent() {
     run_all(Contender::Agent);
 }

@@ -96,7 +96,7 @@ impl Drop for Person {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_failing_job_is_found_read_mended_and_put_back_by_mouse() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -124,7 +124,7 @@ fn mend(server: &mut Server, port: u16) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_deleted_job_is_brought_back_by_keyboard() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -143,7 +143,7 @@ fn a_deleted_job_is_brought_back_by_keyboard() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_page_tells_that_a_member_has_died() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let options = ClusterOptions { flags: flags(dir.path()), ..cluster_options() };
@@ -163,7 +163,7 @@ fn a_page_tells_that_a_member_has_died() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_impatient_operator_of_a_distant_server_acts_once() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -171,7 +171,7 @@ fn an_impatient_operator_of_a_distant_server_acts_once() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_impatient_operator_acts_once_behind_the_packaged_proxy_although_the_leader_fails() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let options = ClusterOptions { flags: flags(dir.path()), ..cluster_options() };
@@ -208,7 +208,7 @@ fn be_impatient(url: &str, client: &mut Client, meanwhile: impl FnOnce()) {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn each_page_is_accessible_on_a_laptop_and_a_phone() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -223,7 +223,7 @@ fn each_page_is_accessible_on_a_laptop_and_a_phone() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_pool_is_opened_and_its_failed_jobs_are_handled_on_a_phone() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -242,7 +242,7 @@ fn a_pool_is_opened_and_its_failed_jobs_are_handled_on_a_phone() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_finished_job_is_explained_and_its_class_stays_text() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
@@ -261,7 +261,7 @@ fn a_finished_job_is_explained_and_its_class_stays_text() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_large_queue_is_searched_and_changed() {
     let jobs = number_from_environment("BEANPOLE_JOBS").unwrap_or(JOBS);
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo makes it");
@@ -303,7 +303,7 @@ fn jobs_from_a_stranger(port: u16) -> Option<Vec<String>> {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_page_of_another_origin_puts_jobs_into_beanstalkd_but_not_into_a_server_or_an_agent() {
     let server = Server::with_flags(Target::Beanpole, &[]);
     let agent = agent_of(&[server.address().parse().expect("it listens on TCP")]);

@@ -133,7 +133,7 @@ fn a_tube_that_does_not_exist_shows_its_rules() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_connection_that_was_opened_early_has_all_the_time_for_its_request() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (_server, port) = guarded(dir.path());

@@ -56,7 +56,7 @@ const SMALL_FILES: [&str; 9] = [
 ];
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn one_flipped_bit_costs_a_single_server_nothing() {
     let (machine, jobs) = (Machine::new(), 5000);
     let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -84,7 +84,7 @@ fn one_flipped_bit_costs_a_single_server_nothing() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_restored_server_soon_has_a_second_checkpoint() {
     let machine = Machine::new();
     let start = |dir| machine.serve(&format!("-b {dir} -l unix:socket"), "ready, listening");
@@ -105,7 +105,7 @@ fn a_restored_server_soon_has_a_second_checkpoint() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn one_flipped_bit_on_each_of_three_members_costs_nothing() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs = 5000;

@@ -46,7 +46,7 @@ fn until_state(client: &mut Client, id: u64, state: &str) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: damage"]
 fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
     let machine = Machine::new();
     let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -97,7 +97,7 @@ fn a_single_server_sets_aside_the_job_that_a_worker_reserves_and_goes_on() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn many_damaged_bodies_in_a_row_do_not_stall_the_server() {
     let (machine, damaged) = (Machine::new(), COLD..COLD + 100);
     let _server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -111,7 +111,7 @@ fn many_damaged_bodies_in_a_row_do_not_stall_the_server() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_job_that_is_set_aside_can_be_kicked_once_a_restart_has_rebuilt_it() {
     let machine = Machine::new();
     let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -132,7 +132,7 @@ fn a_job_that_is_set_aside_can_be_kicked_once_a_restart_has_rebuilt_it() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn members_mend_each_others_bodies_without_a_restart() {
     let mut scene = Scene::filled(Setup::Created);
     let cold = scene.cold_job();
@@ -154,7 +154,7 @@ fn members_mend_each_others_bodies_without_a_restart() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_job_is_not_set_aside_while_a_member_that_may_have_it_is_away() {
     let mut scene = Scene::filled(Setup::Created);
     let cold = scene.cold_job();
@@ -172,7 +172,7 @@ fn a_job_is_not_set_aside_while_a_member_that_may_have_it_is_away() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_can_be_replaced_although_all_have_lost_a_body() {
     let mut scene = Scene::filled(Setup::Created);
     let (cold, id) = (scene.cold_job(), scene.id(2));
@@ -190,7 +190,7 @@ fn a_member_can_be_replaced_although_all_have_lost_a_body() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_worker_behind_an_agent_gets_all_jobs_but_the_one_that_every_member_has_lost() {
     let flags = ["--memory", "96M"].map(str::to_owned).to_vec();
     let cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() }).unwrap();

@@ -11,7 +11,7 @@ use crate::metrics::get;
 use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_for_log, wait_until};
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn nobody_discards_a_file_that_is_damaged_on_all_members() {
     let mut scene = Scene::filled(Setup::Created);
     let files = [0, 1, 2].map(|host| scene.flip_with_header(host));
@@ -33,7 +33,7 @@ fn nobody_discards_a_file_that_is_damaged_on_all_members() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_damaged_member_keeps_voting_while_the_others_need_it() {
     let mut scene = Scene::filled(Setup::Created);
     let file = scene.ruin(0);
@@ -49,7 +49,7 @@ fn a_damaged_member_keeps_voting_while_the_others_need_it() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_that_cannot_start_waits_for_one_that_can_help() {
     let mut scene = Scene::filled(Setup::Declared);
     (0..3).for_each(|host| scene.stop(host));
@@ -66,7 +66,7 @@ fn a_member_that_cannot_start_waits_for_one_that_can_help() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn two_members_recover_from_a_power_failure_although_only_the_damaged_one_has_checkpoints() {
     // After one backup, the damaged member still has its whole log.
     for (backups, remedy) in [(1, "this member's own log"), (2, "a copy from another member")] {
@@ -92,7 +92,7 @@ fn leave_no_space_for_a_copy(host: &Machine) {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_that_waits_for_its_repair_keeps_no_job_reserved() {
     let mut scene = Scene::filled(Setup::Created);
     let mut worker = scene.client(1);
@@ -109,7 +109,7 @@ fn a_member_that_waits_for_its_repair_keeps_no_job_reserved() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
     let mut scene = Scene::filled(Setup::Created);
     let peek = format!("peek {}", scene.cold_job());
@@ -134,7 +134,7 @@ fn two_members_that_lack_space_for_a_copy_do_not_both_wait() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
     let mut scene = Scene::filled(Setup::Created);
     let peek = format!("peek {}", scene.cold_job());
@@ -162,7 +162,7 @@ fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_does_not_restart_into_an_invalid_configuration() {
     let mut scene = Scene::filled(Setup::Created);
     let path = scene.hosts[1].data().join("config.toml");
@@ -176,7 +176,7 @@ fn a_member_does_not_restart_into_an_invalid_configuration() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_single_server_reports_damage_until_the_file_is_put_back() {
     let machine = Machine::new();
     let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -196,7 +196,7 @@ fn a_single_server_reports_damage_until_the_file_is_put_back() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_single_server_keeps_the_log_that_rebuilds_a_damaged_file() {
     let machine = Machine::new();
     let start = || {
@@ -222,7 +222,7 @@ fn a_single_server_keeps_the_log_that_rebuilds_a_damaged_file() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_that_the_others_need_votes_again_before_it_downloads() {
     let mut scene = Scene::filled(Setup::Created);
     let (file, peek) = (scene.ruin(0), format!("peek {}", scene.cold_job()));
@@ -235,7 +235,7 @@ fn a_member_that_the_others_need_votes_again_before_it_downloads() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_repair_does_not_hide_a_rollback() {
     for (setup, status) in [(Setup::Created, 10), (Setup::Declared, 75)] {
         let mut scene = Scene::filled(setup);
@@ -264,7 +264,7 @@ fn a_repair_does_not_hide_a_rollback() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_mistake_that_a_start_tolerates_prevents_no_restart() {
     let mut scene = Scene::filled(Setup::Declared);
     let path = scene.hosts[0].path("cluster.toml");
@@ -277,7 +277,7 @@ fn a_mistake_that_a_start_tolerates_prevents_no_restart() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_leader_that_loses_its_folder_of_run_files_repairs_itself() {
     let mut scene = Scene::filled(Setup::Created);
     scene.while_frozen(0, || fs::remove_dir_all(scene.hosts[0].data().join("runs")).unwrap());
@@ -290,7 +290,7 @@ fn a_leader_that_loses_its_folder_of_run_files_repairs_itself() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
     let faults =
         ["rm wal/log-*", "rm wal/hard", "rm wal/*", "rm -r wal", "truncate -s 0 wal/log-*"];
@@ -317,7 +317,7 @@ fn a_single_server_saves_its_jobs_when_its_log_files_are_deleted() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn an_unreadable_log_file_counts_toward_a_failing_disk_but_a_deleted_one_does_not() {
     for is_deleted in [false, true] {
         let mut machine = Machine::new();
@@ -343,7 +343,7 @@ fn an_unreadable_log_file_counts_toward_a_failing_disk_but_a_deleted_one_does_no
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_salvage_gets_past_a_copy_of_an_unreadable_job() {
     let machine = Machine::new();
     let mut server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
@@ -358,7 +358,7 @@ fn a_salvage_gets_past_a_copy_of_an_unreadable_job() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_recovery_shows_that_a_damaged_survivor_is_newer_than_a_stale_one() {
     let mut scene = Scene::empty(Setup::Created);
     scene.stop(2);
@@ -378,7 +378,7 @@ fn a_recovery_shows_that_a_damaged_survivor_is_newer_than_a_stale_one() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_declared_member_does_not_restart_into_an_invalid_tokens_file() {
     let scene = Scene::filled(Setup::Declared);
     fs::write(scene.hosts[1].data().join("credentials/tokens"), "no token\n").unwrap();

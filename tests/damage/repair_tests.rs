@@ -11,7 +11,7 @@ use crate::support::{
 const SETUPS: [Setup; 2] = [Setup::Created, Setup::Declared];
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_returning_member_catches_up_although_the_leader_is_damaged() {
     for setup in SETUPS {
         let mut scene = Scene::empty(setup);
@@ -26,7 +26,7 @@ fn a_returning_member_catches_up_although_the_leader_is_damaged() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_replacement_finishes_although_the_leader_is_damaged() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -40,7 +40,7 @@ fn a_replacement_finishes_although_the_leader_is_damaged() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_backup_of_a_damaged_member_succeeds() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -54,7 +54,7 @@ fn a_backup_of_a_damaged_member_succeeds() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_backup_waits_for_a_restart_that_needs_no_download() {
     let scene = Scene::empty(Setup::Created);
     put_jobs(&mut scene.client(0), scene.jobs);
@@ -67,7 +67,7 @@ fn a_backup_waits_for_a_restart_that_needs_no_download() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_streamed_backup_comes_from_the_one_intact_member() {
     let mut scene = Scene::filled(Setup::Created);
     let operator = scene.hosts[0].log_in(&format!("--admin ops {MEMBER}"));
@@ -83,7 +83,7 @@ fn a_streamed_backup_comes_from_the_one_intact_member() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: damage"]
 fn a_member_repairs_the_job_that_a_worker_reserves() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -95,7 +95,7 @@ fn a_member_repairs_the_job_that_a_worker_reserves() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_follower_starts_although_files_are_missing() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -115,7 +115,7 @@ fn a_follower_starts_although_files_are_missing() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn the_third_member_repairs_two_that_have_found_the_same_job_damaged() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -127,7 +127,7 @@ fn the_third_member_repairs_two_that_have_found_the_same_job_damaged() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_damaged_checkpoint_is_written_again_without_a_restart() {
     let mut scene = Scene::filled(Setup::Created);
     scene.stop(1);
@@ -140,7 +140,7 @@ fn a_damaged_checkpoint_is_written_again_without_a_restart() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_of_a_manual_setup_rebuilds_a_file_from_its_log_and_then_copies_one() {
     let flags = ["--memory", "96M"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() }).unwrap();
@@ -163,7 +163,7 @@ fn a_member_of_a_manual_setup_rebuilds_a_file_from_its_log_and_then_copies_one()
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_with_a_damaged_log_is_replaced_under_a_new_id() {
     for setup in SETUPS {
         let mut scene = Scene::filled(setup);
@@ -182,7 +182,7 @@ fn a_member_with_a_damaged_log_is_replaced_under_a_new_id() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn running_members_replace_their_damaged_logs_before_a_power_failure() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs = 500;
@@ -203,7 +203,7 @@ fn running_members_replace_their_damaged_logs_before_a_power_failure() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_repairs_its_log_before_it_restarts_for_a_run_file() {
     let mut scene = Scene::filled(Setup::Created);
     files(&scene.hosts[1].data().join("wal"), "log-").iter().for_each(|it| flip_bit(it, 50));
@@ -214,7 +214,7 @@ fn a_member_repairs_its_log_before_it_restarts_for_a_run_file() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn ten_times_the_backlog_is_repaired_within_the_memory_budget() {
     let mut scene = Scene::empty(Setup::Created);
     scene.jobs *= 10;

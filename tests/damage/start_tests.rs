@@ -247,7 +247,7 @@ fn the_check_before_an_upgrade_fails_without_the_keys_of_a_declared_member() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_changed_secret_is_a_problem_without_a_backup() {
     for setup in [Setup::Created, Setup::Declared] {
         let scene = Scene::empty(setup);
@@ -258,7 +258,7 @@ fn a_changed_secret_is_a_problem_without_a_backup() {
 }
 
 #[test]
-#[ignore = "long: .ci/run damage"]
+#[ignore = "release: damage"]
 fn a_member_repairs_a_deleted_run_file_that_nobody_reads() {
     let mut scene = Scene::filled(Setup::Declared);
     fs::remove_file(scene.flip(1)).unwrap();

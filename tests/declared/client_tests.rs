@@ -109,7 +109,7 @@ fn idle_fleet(scene: &Scene, agents: usize) -> Vec<Client> {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_rotation_gives_a_large_fleet_time_to_follow_and_to_reconnect() {
     let scene = Scene::formed(3);
     // A follower that passes the request on repeats it when the last step closes its connection to the leader.
@@ -136,7 +136,7 @@ fn a_rotation_gives_a_large_fleet_time_to_follow_and_to_reconnect() {
 
 /// An agent among 1,000 polls less often than its lease allows.
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn sessions_continue_on_agents_that_a_rotation_has_not_waited_for() {
     const LEASE: Duration = Duration::from_secs(4);
     let scene = Scene::new(3);

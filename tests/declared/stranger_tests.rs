@@ -55,7 +55,7 @@ fn start(host: &Machine) -> Process {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_login_to_an_unrelated_cluster_names_another_profile() {
     let (production, staging, laptop) = (Single::restored(), Single::formed(), Machine::new());
     laptop.output(&format!("login {}", production.access("alice")));

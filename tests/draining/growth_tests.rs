@@ -35,7 +35,7 @@ fn delete_all(client: &mut Client, jobs: usize) {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn releases_are_refused_before_evicted_jobs_exhaust_the_memory() {
     const JOBS: usize = 500_000;
     let _alone = alone();
@@ -51,7 +51,7 @@ fn releases_are_refused_before_evicted_jobs_exhaust_the_memory() {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn new_tubes_are_refused_before_a_checkpoint_outgrows_its_file() {
     const JOBS: usize = 1000;
     let _alone = alone();

@@ -32,7 +32,7 @@ fn delete(client: &mut Client, ids: &[String]) {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn a_member_whose_old_state_leaves_no_space_for_the_snapshot_catches_up_and_votes() {
     let _alone = alone();
     let flags = vec!["--memory".to_owned(), "96M".to_owned()];
@@ -63,7 +63,7 @@ fn a_member_whose_old_state_leaves_no_space_for_the_snapshot_catches_up_and_vote
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn a_small_snapshot_fits_into_the_space_that_a_member_owns() {
     let _alone = alone();
     let options = ClusterOptions { disk_size: Some(DISK_BYTES), ..cluster_options() };

@@ -16,7 +16,7 @@ const BODY_BYTES: usize = 60_000;
 const BATCH: usize = 10;
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
     const BURST_BYTES: usize = 400_000_000;
     let _alone = alone();
@@ -37,7 +37,7 @@ fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn the_few_buried_jobs_of_a_burst_do_not_keep_its_space() {
     let (_alone, host) = (alone(), Machine::new());
     let mut server = start(&host.path("data"), "96M");
@@ -61,7 +61,7 @@ fn the_few_buried_jobs_of_a_burst_do_not_keep_its_space() {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn a_new_directory_is_refused_unless_it_can_be_drained_with_the_least_memory() {
     const JOBS: usize = 660;
     let (_alone, host) = (alone(), Machine::new());

@@ -10,7 +10,7 @@ use crate::support::{
 };
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn a_member_and_an_agent_start_on_a_full_xfs_and_the_sockets_follow_when_there_is_space() {
     let (_alone, member, app) = (alone(), Machine::new(), Machine::new());
     let disk = match LoopDisk::mount_with(FileSystem::Xfs, 320 << 20) {

@@ -95,7 +95,7 @@ fn on_zfs(work: Work) -> Vec<Work> {
 }
 
 #[test]
-#[ignore = "long: .ci/run draining"]
+#[ignore = "release: draining"]
 fn workers_finish_all_jobs_while_another_program_keeps_the_disk_full() {
     let _alone = alone();
     let seed = number_from_environment("BEANPOLE_SEED").unwrap_or_else(Random::fresh_seed);

@@ -25,7 +25,7 @@ fn beanpole_loses_nothing_when_killed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn beanstalkd_loses_nothing_when_killed() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("the check of the crash test: beanstalkd is not installed");
@@ -34,7 +34,7 @@ fn beanstalkd_loses_nothing_when_killed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn beanpole_loses_nothing_in_a_power_failure() {
     match Disk::mount(Target::Beanpole) {
         Ok(mut disk) => expect_kept(&course(Target::Beanpole, &[]), &mut disk),
@@ -43,7 +43,7 @@ fn beanpole_loses_nothing_in_a_power_failure() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_power_failure_loses_unsynced_jobs() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("the check of the file system going down: beanstalkd is not installed");

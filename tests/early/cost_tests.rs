@@ -81,7 +81,7 @@ fn only_changes_of_jobs_cost_log_entries() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
     let _alone = alone();
     let (mut cluster, _tokens) = cluster(3);
@@ -107,7 +107,7 @@ fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
 
 /// Prints the table of docs/reference/performance.md.
 #[test]
-#[ignore = "long: .ci/run fsyncs"]
+#[ignore = "release: fsyncs"]
 fn fsyncs_that_a_lone_client_waits_for() {
     let _alone = alone();
     eprintln!("| | {} |", HABITS.map(|(habit, _)| habit).join(" | "));

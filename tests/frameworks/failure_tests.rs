@@ -47,7 +47,7 @@ fn endings(port: u16) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -74,7 +74,7 @@ fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn laravel_retries_at_the_ttr_if_a_child_of_the_killed_worker_keeps_its_socket() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -94,7 +94,7 @@ fn laravel_retries_at_the_ttr_if_a_child_of_the_killed_worker_keeps_its_socket()
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn symfony_runs_a_handler_that_takes_three_ttrs_once() {
     if !Framework::Symfony.is_installed() {
         return;
@@ -124,7 +124,7 @@ fn leave_retry(site: &Site) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn symfony_keeps_a_message_in_the_failure_transport_without_an_alert() {
     if !Framework::Symfony.is_installed() {
         return;

@@ -43,7 +43,7 @@ struct Shops<'a> {
 }
 
 #[test]
-#[ignore = "long: .ci/run pools"]
+#[ignore = "release: pools"]
 fn the_burst_of_one_shop_does_not_delay_the_others() {
     if !Framework::Laravel.is_installed() {
         return;

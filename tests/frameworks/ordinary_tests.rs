@@ -96,7 +96,7 @@ fn prometheus_of(monitor: &Machine) -> Option<Prometheus> {
 }
 
 #[test]
-#[ignore = "long: .ci/run shop"]
+#[ignore = "release: shop"]
 fn an_ordinary_shop_raises_no_alert_and_has_no_problem() {
     if !Framework::Laravel.is_installed() {
         return;

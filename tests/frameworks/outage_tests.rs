@@ -72,7 +72,7 @@ fn finish(site: &mut Site, mut producer: Process) -> usize {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn a_producer_falls_back_during_an_outage_and_continues_in_its_tube() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -92,7 +92,7 @@ fn a_producer_falls_back_during_an_outage_and_continues_in_its_tube() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn a_producer_and_a_worker_reconnect_to_their_tube() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -117,7 +117,7 @@ fn a_producer_and_a_worker_reconnect_to_their_tube() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn chains_and_batches_run_each_job_once_through_an_outage_while_web_requests_fail_fast() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -169,7 +169,7 @@ fn time_out_in_outage(agent_flags: &str) -> (Cluster, Site, [Process; 2]) {
 }
 
 #[test]
-#[ignore = "long: .ci/run recipes"]
+#[ignore = "release: recipes"]
 fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -184,7 +184,7 @@ fn current_laravel_exits_if_its_job_times_out_during_a_long_outage() {
 }
 
 #[test]
-#[ignore = "long: .ci/run recipes"]
+#[ignore = "release: recipes"]
 fn current_symfony_handles_a_message_once_if_its_handler_ends_during_an_outage() {
     if !Framework::Symfony.is_installed() {
         return;
@@ -207,7 +207,7 @@ fn current_symfony_handles_a_message_once_if_its_handler_ends_during_an_outage()
 }
 
 #[test]
-#[ignore = "long: .ci/run recipes"]
+#[ignore = "release: recipes"]
 fn current_symfony_with_keepalive_works_and_obeys_sigterm_after_a_restart_of_the_agent() {
     if !Framework::Symfony.is_installed() {
         return;

@@ -35,7 +35,7 @@ fn both_frameworks_have_the_same_rules_but_for_overrun_and_supervise_their_teste
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn laravel_runs_the_jobs_of_every_queue_from_the_fallback() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -50,7 +50,7 @@ fn laravel_runs_the_jobs_of_every_queue_from_the_fallback() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn laravel_starts_no_job_of_an_empty_queue_that_was_paused_for_a_migration() {
     if !Framework::Laravel.is_installed() {
         return;
@@ -83,7 +83,7 @@ fn laravel_starts_no_job_of_an_empty_queue_that_was_paused_for_a_migration() {
 
 /// The Laravel of Debian 12 has no `queue:pause`.
 #[test]
-#[ignore = "long: .ci/run recipes"]
+#[ignore = "release: recipes"]
 fn current_laravel_idles_after_queue_pause() {
     const LOOPS_PER_SECOND_MAX: f64 = 15.0;
     for (title, queue) in

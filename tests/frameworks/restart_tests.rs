@@ -26,7 +26,7 @@ const RESTARTS: [Restart; 5] = [
 ];
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn laravel_processes_every_job_across_restarts() {
     if Framework::Laravel.is_installed() {
         let shown = process_jobs(Framework::Laravel).console("queue:monitor mail.send");
@@ -38,7 +38,7 @@ fn laravel_processes_every_job_across_restarts() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn symfony_processes_every_job_across_restarts() {
     if Framework::Symfony.is_installed() {
         process_jobs(Framework::Symfony);

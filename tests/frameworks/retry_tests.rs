@@ -78,7 +78,7 @@ fn work_until(apps: &mut [Application], server: &mut Server, command: &str, line
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: frameworks"]
 fn crashed_jobs_of_laravel_and_symfony_run_once_after_one_click() {
     if !Framework::Laravel.is_installed() || !Framework::Symfony.is_installed() {
         return;

@@ -20,7 +20,7 @@ const ABSENCE: Duration = Duration::from_secs(6);
 const BATCH: usize = 128;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_put_that_has_waited_until_its_key_is_forgotten_makes_no_second_job() {
     let _alone = alone();
     // With small segments, the members would catch up from a snapshot, which drops all their commands.

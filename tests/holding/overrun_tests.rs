@@ -23,7 +23,7 @@ enum Worker {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn only_a_host_that_answers_keeps_an_overdue_job() {
     let workers =
         [Worker::IsSlow, Worker::Dies(2), Worker::Dies(25), Worker::DiesWaiting, Worker::Freezes];

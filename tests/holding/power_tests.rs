@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_sessions_of_an_agent_that_dies_with_the_leader_end_like_those_of_any_silent_agent() {
     // An overloaded leader extends the leases of its sessions.
     let _alone = alone();

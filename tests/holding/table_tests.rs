@@ -57,7 +57,7 @@ struct Case {
 type Cell = Result<String, String>;
 
 #[test]
-#[ignore = "long: .ci/run holding"]
+#[ignore = "release: holding"]
 fn a_job_stays_with_its_worker_until_its_ttr_unless_the_worker_is_known_to_be_gone() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("beanstalkd is not installed");

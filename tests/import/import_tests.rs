@@ -110,7 +110,7 @@ fn after_an_import_each_job_is_as_after_a_restart_of_beanstalkd() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn after_many_imports_each_job_is_as_after_a_restart_of_beanstalkd() {
     for _ in 0..10 {
         compare_random(Random::fresh_seed(), 3000, &["-s", "16384"]);

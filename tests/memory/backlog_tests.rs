@@ -27,7 +27,7 @@ fn take(client: &mut Client, numbers: std::ops::Range<usize>) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_backlog_beyond_the_budget_is_kept_and_taken_in_order_also_after_a_kill() {
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");
@@ -49,7 +49,7 @@ fn a_backlog_beyond_the_budget_is_kept_and_taken_in_order_also_after_a_kill() {
 
 /// The allocator has to reuse the memory of evicted bodies for bodies of another size.
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn bodies_of_changing_sizes_stay_within_the_budget() {
     const BUDGET_MIB: u64 = 192;
     const BYTES_PER_SIZE: usize = 100 << 20;
@@ -67,7 +67,7 @@ fn bodies_of_changing_sizes_stay_within_the_budget() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn every_command_finds_cold_jobs() {
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");

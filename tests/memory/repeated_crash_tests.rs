@@ -9,7 +9,7 @@ const SIZE: usize = 32 << 10;
 const JOBS: usize = 496;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let mut server = server(Some(data.path()), FLOOR);
@@ -58,7 +58,7 @@ fn early_crashes_reduce_the_hot_jobs_of_a_large_budget_until_a_clean_stop() {
 const TUBES: usize = 20_000;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_queue_with_many_tubes_accepts_jobs_again_after_crashes() {
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");

@@ -115,25 +115,25 @@ impl Crowd {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn workers_that_pipeline_and_read_slowly_get_slower_replies() {
     Crowd { clients: 100, depth: 40, size: SMALL }.works_on_a_scarce_host();
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn thousands_of_connections_take_turns() {
     Crowd { clients: 4000, depth: 1, size: SMALL }.works_on_a_scarce_host();
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn large_jobs_take_turns() {
     Crowd { clients: 40, depth: 1, size: LARGE }.works_on_a_scarce_host();
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn clients_that_stop_reading_or_sending_do_not_block_a_worker() {
     let Some(_) = group(LEFT_BYTES) else { return };
     let _alone = alone();
@@ -152,7 +152,7 @@ fn clients_that_stop_reading_or_sending_do_not_block_a_worker() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn a_start_with_large_jobs_leaves_room_for_their_copies() {
     const SIZE: usize = 20_000_000;
     let Some(_) = group(LEFT_BYTES) else { return };
@@ -166,7 +166,7 @@ fn a_start_with_large_jobs_leaves_room_for_their_copies() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn the_clients_of_an_agent_take_turns() {
     let Some(group) = group(AGENT_BYTES) else { return };
     let _alone = alone();

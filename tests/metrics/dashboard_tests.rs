@@ -9,7 +9,7 @@ use super::prometheus::Prometheus;
 use crate::support::{Cluster, ClusterOptions, PATIENCE, alone, cluster_options, left_out, now};
 
 #[test]
-#[ignore = "long: .ci/run alerts"]
+#[ignore = "release: alerts"]
 fn each_panel_of_the_dashboard_has_data() {
     let _alone = alone();
     let options = ClusterOptions { has_metrics: true, ..cluster_options() };

@@ -21,7 +21,7 @@ const LASTS: &str = "BeanpoleLeaderChanges";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[test]
-#[ignore = "long: .ci/run alerts"]
+#[ignore = "release: alerts"]
 fn each_alert_fires_within_a_minute_of_its_fault_and_ends_when_it_is_healed() {
     let _alone = alone();
     let mut faults = faults::all();

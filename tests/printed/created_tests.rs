@@ -30,7 +30,7 @@ fn a_pasted_command_changes_the_cluster_whose_message_named_it() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_change_only_the_access_that_they_are_about() {
     let terminal = Terminal::new();
     let _server = terminal.create();
@@ -71,7 +71,7 @@ fn pasted_commands_change_only_the_access_that_they_are_about() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_add_replace_and_recover_the_members_of_a_created_cluster() {
     let (terminal, hosts) = (Terminal::new(), [(); 3].map(|()| Machine::new()));
     let mut first = terminal.create();
@@ -134,7 +134,7 @@ fn advice_for_a_reinstalled_host_neither_adds_a_member_nor_ends_a_fleet() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_member_that_is_replaced_on_its_own_host_keeps_its_ports() {
     let ((first, _server), second, third) = (Machine::created(""), Machine::new(), Machine::new());
     let _second = second.join(&first, "");

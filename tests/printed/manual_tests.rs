@@ -8,7 +8,7 @@ use crate::import::scene::server;
 use crate::support::{Machine, Target, left_out, wait_for_log};
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_work_on_a_single_server() {
     let terminal = Terminal::new();
     let (host, port) = (&terminal.host, terminal.host.port + 1);
@@ -57,7 +57,7 @@ fn the_import_that_a_server_advises_for_a_binlog_can_be_pasted() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_add_replace_and_remove_the_members_of_a_manual_cluster() {
     let (terminal, hosts) = (Terminal::new(), [(); 3].map(|()| Machine::new()));
     let (serve, waiting) = ("beanpole --config own.toml", "beanpole cluster add");

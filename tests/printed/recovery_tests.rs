@@ -6,7 +6,7 @@ use super::terminal::{LOCAL, READY, REMOTE, Terminal, start};
 use crate::support::CREATED;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_start_what_a_restore_or_a_recovery_has_written() {
     let terminal = Terminal::new();
     let (host, mut server) = (&terminal.host, terminal.create());
@@ -43,7 +43,7 @@ fn pasted_commands_start_what_a_restore_or_a_recovery_has_written() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn pasted_commands_make_a_single_server_a_declared_member_and_back_it_up() {
     let terminal = Terminal::new();
     let host = &terminal.host;

@@ -42,7 +42,7 @@ fn elect(cluster: &mut Cluster, member: usize) {
 }
 
 #[test]
-#[ignore = "long: .ci/run older"]
+#[ignore = "release: older"]
 fn a_minority_that_was_upgraded_too_early_leaves_the_old_cluster_serving() {
     for (members, upgraded) in [(3, &[2][..]), (5, &[3, 4])] {
         let mut cluster = older_cluster(members);
@@ -59,7 +59,7 @@ fn a_minority_that_was_upgraded_too_early_leaves_the_old_cluster_serving() {
 }
 
 #[test]
-#[ignore = "long: .ci/run older"]
+#[ignore = "release: older"]
 fn an_upgraded_majority_keeps_the_jobs_and_refuses_the_old_member() {
     let mut cluster = older_cluster(3);
     cluster.client(0).expect("put 0 0 60 3\r\nold", "INSERTED 1");
@@ -77,7 +77,7 @@ fn an_upgraded_majority_keeps_the_jobs_and_refuses_the_old_member() {
 }
 
 #[test]
-#[ignore = "long: .ci/run older"]
+#[ignore = "release: older"]
 fn an_old_agent_and_an_old_command_are_refused() {
     let cluster = cluster_of(1);
     let _agent = Agent::before(&older_program(), &[cluster.address(0)]).expect("it starts");

@@ -85,7 +85,7 @@ fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_slow_disk_is_reported() {
     let machine = Machine::new();
     let library = slow_fsync(&machine.path(""), Duration::from_millis(110)).expect("it compiles");

@@ -68,7 +68,7 @@ fn wait_for_two_checkpoints(dir: &Path) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_log_is_recycled_behind_checkpoints_and_old_jobs_stay() {
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory can be made");

@@ -17,7 +17,7 @@ fn passed() -> Duration {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn each_turn_puts_one_job_while_leaders_die() {
     let mut cluster = cluster_of(3);
     // The rule has to be there before the first turn.

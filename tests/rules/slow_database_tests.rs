@@ -100,7 +100,7 @@ impl Sale {
 }
 
 #[test]
-#[ignore = "long: .ci/run overload"]
+#[ignore = "release: overload"]
 fn runs_do_not_pile_up_while_the_database_is_slow() {
     let _alone = alone();
     let options = ClusterOptions { has_metrics: true, ..cluster_options() };
@@ -141,7 +141,7 @@ fn runs_do_not_pile_up_while_the_database_is_slow() {
 }
 
 #[test]
-#[ignore = "long: .ci/run overload"]
+#[ignore = "release: overload"]
 fn the_slow_jobs_of_one_customer_do_not_delay_a_quiet_one() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -178,7 +178,7 @@ fn the_slow_jobs_of_one_customer_do_not_delay_a_quiet_one() {
 }
 
 #[test]
-#[ignore = "long: .ci/run overload"]
+#[ignore = "release: overload"]
 fn a_quiet_shop_keeps_up_during_a_sale_with_more_loud_shops_than_workers() {
     let _alone = alone();
     let mut cluster = cluster_of(3);
@@ -199,7 +199,7 @@ fn a_quiet_shop_keeps_up_during_a_sale_with_more_loud_shops_than_workers() {
 }
 
 #[test]
-#[ignore = "long: .ci/run overload"]
+#[ignore = "release: overload"]
 fn a_host_that_dies_silently_loses_its_overdue_job_within_half_a_minute() {
     let mut cluster = cluster_of(3);
     set(&cluster, "default", &["overrun=1h", "max_failures=1"]);

@@ -96,7 +96,7 @@ fn recovers(
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn four_hundred_agents_return_after_a_stall_of_members_with_twice_their_idle_cpu() {
     const AGENTS: u32 = 400;
     let _alone = alone();
@@ -148,7 +148,7 @@ async fn is_back((client, session, id): &(RustClient, Session, u64)) -> bool {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_thousand_rust_clients_return_after_a_stall_of_members_with_a_tenth_of_a_core() {
     const CLIENTS: u32 = 1000;
     let _alone = alone();

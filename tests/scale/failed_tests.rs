@@ -24,7 +24,7 @@ const RATIO_MAX: f64 = 8.0;
 const HELD: u64 = 500;
 
 #[test]
-#[ignore = "long: .ci/run failed"]
+#[ignore = "release: failed"]
 fn failed_jobs_are_shown_at_once_and_retried_in_linear_time_within_the_budget() {
     let _alone = alone();
     let jobs: u64 = number_from_environment("BEANPOLE_JOBS").unwrap_or(1_000_000);

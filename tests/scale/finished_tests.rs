@@ -35,7 +35,7 @@ fn fill(mut client: Client, gaps: impl Fn() -> serde_json::Value) -> u64 {
 }
 
 #[test]
-#[ignore = "long: .ci/run finished"]
+#[ignore = "release: finished"]
 fn a_full_ring_is_searched_without_delaying_clients() {
     let (_alone, machine) = (alone(), Machine::new());
     let flags = ["--memory=2G", "-F"].map(str::to_owned).into();

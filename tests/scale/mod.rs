@@ -35,7 +35,7 @@ const WAIT_MAX: Duration = Duration::from_millis(50);
 const CPU_MIN: Duration = Duration::from_millis(50);
 
 #[test]
-#[ignore = "long: .ci/run scale"]
+#[ignore = "release: scale"]
 fn bulk_work_scales_linearly_within_the_memory_budget() {
     let _alone = alone();
     let jobs: u64 = number_from_environment("BEANPOLE_JOBS").unwrap_or(1_000_000);

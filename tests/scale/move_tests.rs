@@ -14,7 +14,7 @@ use crate::support::{
 const BUDGET_MIB: u64 = 256;
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_move_takes_time_in_proportion_to_its_jobs() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("a large move: beanstalkd is not installed");
@@ -31,7 +31,7 @@ fn a_move_takes_time_in_proportion_to_its_jobs() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_job_of_a_small_tube_costs_at_most_three_times_as_much_as_one_of_a_large_tube() {
     const JOBS: u64 = 20_000;
     let _alone = alone();

@@ -11,7 +11,7 @@ use crate::support::{Server, ServerOptions, Target, alone, tube_command};
 const PAGES: u32 = 200;
 
 #[test]
-#[ignore = "long: .ci/run scale"]
+#[ignore = "release: scale"]
 fn a_page_of_tubes_costs_at_most_twice_as_much_with_ten_times_the_tubes() {
     let _alone = alone();
     let [few, many] = [8000, 80_000].map(cpu_for);

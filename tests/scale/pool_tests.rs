@@ -41,7 +41,7 @@ struct Backlog {
 }
 
 #[test]
-#[ignore = "long: .ci/run pools"]
+#[ignore = "release: pools"]
 fn a_pool_of_many_tubes_costs_little_more_than_one_tube() {
     let _alone = alone();
     let steps = number_from_environment("BEANPOLE_JOBS").unwrap_or(2_000_000) / STEP_JOBS;
@@ -72,7 +72,7 @@ fn a_pool_of_many_tubes_costs_little_more_than_one_tube() {
 }
 
 #[test]
-#[ignore = "long: .ci/run pools"]
+#[ignore = "release: pools"]
 fn overrun_and_shares_of_time_add_at_most_a_tenth_to_the_cost_of_a_pool() {
     let _alone = alone();
     let steps = number_from_environment("BEANPOLE_JOBS").unwrap_or(400_000) / STEP_WORKER_JOBS;

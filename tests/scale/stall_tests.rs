@@ -51,7 +51,7 @@ pub(super) fn longest_stall(
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn the_largest_job_causes_no_election() {
     const BYTES: usize = 64 << 20;
     let _alone = alone();
@@ -93,7 +93,7 @@ fn a_large_body_that_another_thread_hashes_is_recognized_by_its_key() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_worker_that_watches_many_tubes_causes_no_election() {
     const TUBES: usize = 90_000;
     const PIPELINED: usize = 250;
@@ -147,7 +147,7 @@ fn returns_to_many_slow_entries(cluster: &mut Cluster, worker: &mut Client, foll
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn workers_of_a_frozen_member_do_not_slow_down_other_tubes() {
     const TUBES: u64 = 2000;
     const PUT: &str = "put 0 0 600 1\r\nx\r\n";
@@ -178,7 +178,7 @@ fn workers_of_a_frozen_member_do_not_slow_down_other_tubes() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_flood_of_commands_that_need_no_log_entry_stalls_nobody() {
     const LINES: usize = 4_000_000;
     let _alone = alone();
@@ -199,7 +199,7 @@ fn a_flood_of_commands_that_need_no_log_entry_stalls_nobody() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn the_most_schedules_are_due_together_without_a_stall() {
     const SCHEDULES: usize = 256;
     const OPERATORS: usize = 8;
@@ -225,7 +225,7 @@ fn the_most_schedules_are_due_together_without_a_stall() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn the_largest_crl_fits_the_smallest_budget_and_is_parsed_once() {
     let _alone = alone();
     let Some((server, _files)) = server_with_large_crl() else { return };
@@ -268,7 +268,7 @@ pub(super) fn fleet(cluster: &Cluster, count: u32) -> Vec<Agent> {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_thousand_idle_agents_take_less_than_a_tenth_of_a_core() {
     let _alone = alone();
     let count: u32 = number_from_environment("BEANPOLE_AGENTS").unwrap_or(1000);

@@ -161,7 +161,7 @@ fn fill(client: &mut Client, jobs: u64) {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_follower_that_returns_from_the_log_stalls_nobody() {
     let Some(mut scene) = Scene::start("--memory 1G") else { return };
     let (away, others) = scene.leave_a_follower_behind(JOBS / 2);
@@ -171,7 +171,7 @@ fn a_follower_that_returns_from_the_log_stalls_nobody() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_snapshot_stalls_nobody() {
     let Some(mut scene) = Scene::start("--memory 96M") else { return };
     let (away, others) = scene.leave_a_follower_behind(JOBS / 2);
@@ -185,7 +185,7 @@ fn a_snapshot_stalls_nobody() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn checkpoints_stall_nobody() {
     let Some(mut scene) = Scene::start("--memory 96M --checkpoint-ops-max 10000") else { return };
     let leader = scene.cluster.leader();
@@ -200,7 +200,7 @@ fn checkpoints_stall_nobody() {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn a_backup_stalls_nobody() {
     let Some(mut scene) = Scene::start("--memory 96M") else { return };
     let leader = scene.cluster.leader();
@@ -215,7 +215,7 @@ fn scattered(offset: u64, count: u64) -> impl Iterator<Item = u64> {
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn commands_on_cold_jobs_cause_no_election() {
     let Some(mut scene) = Scene::start("--memory 96M") else { return };
     let leader = scene.cluster.leader();
@@ -291,7 +291,7 @@ fn put_latencies(cluster: &Cluster, leader: usize, lasts: Duration) -> Vec<Durat
 }
 
 #[test]
-#[ignore = "long: .ci/run stalls"]
+#[ignore = "release: stalls"]
 fn the_daily_verification_leaves_the_slowest_puts_within_the_noise() {
     const ROUNDS: usize = 4;
     let Some(mut scene) = Scene::start("--memory 96M") else { return };

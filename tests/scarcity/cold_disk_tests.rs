@@ -73,7 +73,7 @@ fn has_run_files(disk: &SmallDisk) -> bool {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_disk_that_cold_jobs_have_filled_is_emptied_and_takes_puts_again() {
     with_small_disk(DISK_BYTES, "the disk full of cold jobs", |disk| {
         let mut server = start(disk, LEAST_MEMORY);
@@ -93,7 +93,7 @@ fn a_disk_that_cold_jobs_have_filled_is_emptied_and_takes_puts_again() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn a_disk_that_others_have_filled_lets_cold_jobs_be_taken() {
     with_small_disk(DISK_BYTES, "cold jobs on a full disk", |disk| {
         let mut server = start(disk, LEAST_MEMORY);
@@ -118,7 +118,7 @@ fn a_disk_that_others_have_filled_lets_cold_jobs_be_taken() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn jobs_that_fit_neither_memory_nor_disk_are_not_lost() {
     with_small_disk(DISK_BYTES, "a start with less memory on a full disk", |disk| {
         let mut server = start(disk, LARGER_MEMORY);

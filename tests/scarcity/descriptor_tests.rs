@@ -67,7 +67,7 @@ const JOBS: usize = 1500;
 const JOB_SIZE: usize = 40_000;
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn clients_leave_descriptors_for_run_files() {
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");

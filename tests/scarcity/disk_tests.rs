@@ -104,7 +104,7 @@ fn expect_jobs(client: &mut Client, jobs: &BTreeSet<u64>) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
@@ -138,7 +138,7 @@ fn outgrow_two_checkpoints(client: &mut Client, disk: &SmallDisk) -> BTreeSet<u6
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_full_disk_does_not_cost_the_only_intact_checkpoint() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
@@ -173,7 +173,7 @@ fn write_log(server: &Server, client: &mut Client, rounds: usize) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
@@ -189,7 +189,7 @@ fn workers_go_on_when_a_third_checkpoint_does_not_fit() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
     with_small_disk(CHURN_DISK_BYTES, "the full disk", |disk| {
         let options = ServerOptions { data: Some(disk.data()), ..Default::default() };
@@ -204,7 +204,7 @@ fn a_backlog_that_no_checkpoint_has_seen_does_not_block_the_log() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_restarted_server_gives_up_its_older_checkpoint_too() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
@@ -219,7 +219,7 @@ fn a_restarted_server_gives_up_its_older_checkpoint_too() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn workers_get_the_space_of_a_checkpoint_that_does_not_fit() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);
@@ -242,7 +242,7 @@ fn workers_get_the_space_of_a_checkpoint_that_does_not_fit() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_server_restarts_on_a_full_btrfs_and_the_queue_can_be_emptied() {
     with_small_btrfs(CHURN_DISK_BYTES, "the start on a full btrfs", |disk| {
         let options = ServerOptions { data: Some(disk.data()), ..Default::default() };
@@ -266,7 +266,7 @@ fn a_server_restarts_on_a_full_btrfs_and_the_queue_can_be_emptied() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_start_on_a_full_disk_loses_nothing_and_the_queue_can_be_emptied() {
     with_small_disk(DISK_BYTES, "the start on a full disk", |disk| {
         let mut server = start(disk);
@@ -289,7 +289,7 @@ fn a_start_on_a_full_disk_loses_nothing_and_the_queue_can_be_emptied() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_small_disk_takes_any_number_of_jobs_that_are_deleted_soon() {
     with_small_disk(CHURN_DISK_BYTES, "a long log on a small disk", |disk| {
         let options = ServerOptions { data: Some(disk.data()), ..Default::default() };
@@ -313,7 +313,7 @@ fn a_small_disk_takes_any_number_of_jobs_that_are_deleted_soon() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_disk_below_the_minimum_of_free_space_refuses_only_puts() {
     let home = tempfile::tempdir().expect("a temporary directory can be made");
     let start = |flags: &[&str]| {

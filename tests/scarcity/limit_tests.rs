@@ -39,7 +39,7 @@ fn put(client: &mut Client, jobs: usize, dir: &Path) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_backlog_may_be_larger_than_the_limit_of_the_address_space_or_the_data() {
     let _alone = alone();
     let program = Target::Beanpole.program().expect("it was built");

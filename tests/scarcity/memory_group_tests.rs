@@ -46,7 +46,7 @@ fn a_group_is_gone_with_its_handle() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn each_member_of_a_cluster_has_a_group_of_its_own() {
     if group().is_none() {
         return;

@@ -41,7 +41,7 @@ fn an_empty_server_needs_little_memory() {
 
 #[test]
 #[cfg(target_env = "gnu")]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_memory_of_a_burst_is_back_within_a_minute() {
     const JOBS: usize = 4000;
     let _alone = alone();
@@ -68,7 +68,7 @@ fn the_memory_of_a_burst_is_back_within_a_minute() {
 
 /// Without a data directory, the log is in memory.
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn memory_does_not_grow_with_the_jobs_that_went_through() {
     let _alone = alone();
     // Long bodies make the log grow fastest.
@@ -86,7 +86,7 @@ fn memory_does_not_grow_with_the_jobs_that_went_through() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_restart_replays_a_log_that_is_larger_than_the_budget_within_it() {
     let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory");
@@ -107,7 +107,7 @@ fn a_restart_replays_a_log_that_is_larger_than_the_budget_within_it() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_restart_with_large_jobs_in_the_log_stays_within_the_budget() {
     let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory");

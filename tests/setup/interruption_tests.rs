@@ -52,7 +52,7 @@ fn for_each_call(
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn create_can_be_repeated_after_a_kill_at_any_step() {
     for_each_step(
         |machine| machine.on_loopback("cluster create"),
@@ -67,7 +67,7 @@ fn create_can_be_repeated_after_a_kill_at_any_step() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn join_can_be_repeated_after_a_kill_at_any_step_with_a_token_for_one_use() {
     let (first, _server) = Machine::created("");
     let line = |machine: &Machine| machine.on_loopback(&format!("join {}", first.invite("")));
@@ -81,7 +81,7 @@ fn join_can_be_repeated_after_a_kill_at_any_step_with_a_token_for_one_use() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_agent_can_join_again_after_a_kill_at_any_step_with_a_token_for_one_use() {
     let (first, _server) = Machine::created("");
     let line = |machine: &Machine| {
@@ -98,7 +98,7 @@ fn an_agent_can_join_again_after_a_kill_at_any_step_with_a_token_for_one_use() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn login_can_be_repeated_after_a_kill_at_any_step() {
     let (first, _server) = Machine::created("");
     let invited = Cell::new(0);
@@ -154,7 +154,7 @@ fn expect_replaced_once(
 }
 
 #[test]
-#[ignore = "long: .ci/run hosts"]
+#[ignore = "release: hosts"]
 fn a_kill_in_an_exchange_does_not_stop_a_restore() {
     let member = stopped_member();
     let line = |machine: &Machine| {
@@ -168,7 +168,7 @@ fn a_kill_in_an_exchange_does_not_stop_a_restore() {
 }
 
 #[test]
-#[ignore = "long: .ci/run hosts"]
+#[ignore = "release: hosts"]
 fn a_kill_in_an_exchange_does_not_stop_a_recovery() {
     let member = stopped_member();
     let recover = member.recovery() + " --force";
@@ -182,7 +182,7 @@ fn a_kill_in_an_exchange_does_not_stop_a_recovery() {
 }
 
 #[test]
-#[ignore = "long: .ci/run hosts"]
+#[ignore = "release: hosts"]
 fn a_kill_in_an_exchange_does_not_use_up_a_join_token() {
     let (member, (first, _server)) = (stopped_member(), Machine::created(""));
     let line = |machine: &Machine| {
@@ -196,7 +196,7 @@ fn a_kill_in_an_exchange_does_not_use_up_a_join_token() {
 }
 
 #[test]
-#[ignore = "long: .ci/run hosts"]
+#[ignore = "release: hosts"]
 fn a_kill_in_an_exchange_does_not_stop_a_declared_member() {
     let member = stopped_member();
     let cluster = member.json("backup check copy")["cluster"].as_str().unwrap().to_owned();

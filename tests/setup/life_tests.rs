@@ -31,7 +31,7 @@ fn machine_in(hosts: &Hosts, index: u8) -> Machine {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
     if !PhpLoad::is_installed() {
         return left_out("a secure cluster with PHP clients: pheanstalk is not installed");
@@ -81,7 +81,7 @@ fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn certificates_of_one_minute_renew_under_load_and_across_failovers() {
     if !PhpLoad::is_installed() {
         return left_out("a secure cluster with PHP clients: pheanstalk is not installed");

@@ -205,7 +205,7 @@ fn a_manual_setup_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step() {
     if !PhpLoad::is_installed() {
         return left_out("a rotation with PHP clients: pheanstalk is not installed");
@@ -254,7 +254,7 @@ async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step()
 }
 
 #[tokio::test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 async fn a_rotation_that_follows_the_end_of_an_interrupted_one_waits_for_hosts() {
     let (first, mut leader) = Machine::created("");
     let (token, followers) = (printed_token(&first), [Machine::new(), Machine::new()]);

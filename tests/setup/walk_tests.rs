@@ -154,7 +154,7 @@ impl Walk {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: hosts"]
 fn real_commands_leave_what_the_planner_predicts() {
     if !can_trace() {
         return left_out("a disk that hangs, and interrupted commands: strace does not work");

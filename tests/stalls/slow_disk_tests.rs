@@ -36,7 +36,7 @@ fn put(client: &mut Client, count: usize, bytes: usize) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_job_that_is_slow_to_write_causes_no_election() {
     let _alone = alone();
     let (mut cluster, _library) = slowed("/", 32, &["-z", "32M", "--memory", "2G"]);
@@ -50,7 +50,7 @@ fn a_job_that_is_slow_to_write_causes_no_election() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn the_timeouts_for_slow_disks_keep_the_leader() {
     let _alone = alone();
     let settings = [
@@ -76,7 +76,7 @@ fn the_timeouts_for_slow_disks_keep_the_leader() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_flood_at_one_member_gets_no_put_refused_at_another() {
     let _alone = alone();
     let (mut cluster, _library) = slowed("/runs/", 2, &["--memory", "96M"]);

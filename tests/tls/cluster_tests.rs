@@ -28,7 +28,7 @@ fn an_agent_keeps_its_clients_while_a_member_of_a_cluster_with_tls_is_killed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_cluster_moves_to_tls_one_member_at_a_time() {
     let mut cluster = cluster_of(3);
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -80,7 +80,7 @@ fn a_move_by_puts_does_not_bring_the_jobs_that_another_has_staged() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_move_of_many_busy_tubes_survives_every_fault_at_every_step() {
     use Fault::*;
     let mut scene = Scene::new(3);
@@ -91,7 +91,7 @@ fn a_move_of_many_busy_tubes_survives_every_fault_at_every_step() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_change_of_method_survives_every_fault_at_every_step() {
     use Sequel::*;
     let sequels = [MoveChosenTubes, MoveToAddress, Import, ResumeAndImport, ResumeAndMove];

@@ -116,7 +116,7 @@ fn follow_reports_a_frozen_source_and_goes_on_at_once() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_long_outage_of_either_server() {
     let mut scenes = [(); 3].map(|()| Scene::new(1));
     let address = format!("--to {}", scenes[2].target.address(0));
@@ -140,7 +140,7 @@ fn follow_outlasts_a_long_outage_of_either_server() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_its_certificate() {
     let member = Machine::with_variables(&[("BEANPOLE_TLS_CERTIFICATE_LIFE", "1m")]);
     let mut server = member.create("");
@@ -155,7 +155,7 @@ fn follow_outlasts_its_certificate() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_rotation_and_the_replacement_of_all_members() {
     let ((old, mut old_server), new) = (Machine::created(""), Machine::new());
     let mut follower = Follower::as_operator(&old);
@@ -178,7 +178,7 @@ fn follow_outlasts_a_rotation_and_the_replacement_of_all_members() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_restore_but_yields_to_a_newer_command() {
     let ((lost, mut server), mut heir) = (Machine::created(""), Machine::new());
     let mut follower = Follower::as_operator(&lost);
@@ -197,7 +197,7 @@ fn follow_outlasts_a_restore_but_yields_to_a_newer_command() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_size_limit_that_is_raised() {
     let (mut member, mut server) = Machine::created("");
     let mut follower = Follower::as_operator(&member);
@@ -214,7 +214,7 @@ fn follow_outlasts_a_size_limit_that_is_raised() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_full_tube_and_leaves_its_jobs_to_the_source() {
     let scene = Scene::new(1);
     let mut follower = Follower::on_member(&scene);
@@ -233,7 +233,7 @@ fn follow_outlasts_a_full_tube_and_leaves_its_jobs_to_the_source() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn follow_outlasts_a_draining_target_without_reserving_a_job() {
     let mut scene = Scene::new(1);
     let address = format!("--to {}", scene.target.address(0));

@@ -4,7 +4,7 @@ use super::scene::{Scene, put, source};
 use crate::support::{Machine, Target};
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_import_continues_in_another_directory() {
     let dir = tempfile::tempdir().unwrap();
     let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };

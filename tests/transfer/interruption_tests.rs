@@ -49,19 +49,19 @@ const FAULTS: [Fault; 8] = [
 ];
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_killed_move_is_completed_from_each_step() {
     from_beanstalkd(&[Fault::KillAndWork]);
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_move_from_beanstalkd_survives_every_fault_at_every_step() {
     from_beanstalkd(&FAULTS);
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_move_from_a_cluster_survives_every_fault_at_every_step() {
     let _alone = alone();
     let mut source = Scene::new(3).target;
@@ -75,7 +75,7 @@ fn a_move_from_a_cluster_survives_every_fault_at_every_step() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn an_import_survives_every_fault_at_every_step() {
     let (_alone, mut scene) = (alone(), Scene::new(3));
     for fault in [

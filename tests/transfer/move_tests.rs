@@ -36,7 +36,7 @@ fn a_closed_terminal_or_a_kill_makes_no_job_ready() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_repeated_move_duplicates_nothing_at_a_busy_target() {
     let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
     put(&mut client, "a", (1, 0), 0);
@@ -55,7 +55,7 @@ fn a_repeated_move_duplicates_nothing_at_a_busy_target() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_interrupted_move_is_a_problem_until_its_fix_is_pasted() {
     let (scene, server, mut client, line) = start(Target::Beanpole).unwrap();
     put(&mut client, "a", (1, 0), 0);
@@ -100,7 +100,7 @@ fn a_misspelled_tube_gets_a_warning() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_move_goes_on_when_its_member_stops() {
     let (mut server, address) = source(Target::Beanpole, None).unwrap();
     let mut scene = Scene::with(ClusterOptions { is_created: true, ..cluster_options() });
@@ -281,7 +281,7 @@ fn a_new_ready_job_does_not_wait_for_a_backlog_of_buried_ones() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_salvage_keeps_the_jobs_that_were_moved_after_many_refused_ones() {
     let (mut scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
     scene.expect("tube set full* max_jobs=1", 0, "");
@@ -470,7 +470,7 @@ fn leftovers_are_not_left_to_workers_behind_a_job_that_the_target_refuses() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_tube_stays_paused_while_a_batch_is_in_doubt_and_either_server_hangs() {
     let (mut scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
     put(&mut client, "a", (1, 0), 0);
@@ -485,7 +485,7 @@ fn a_tube_stays_paused_while_a_batch_is_in_doubt_and_either_server_hangs() {
 }
 
 #[test]
-#[ignore = "long: .ci/run transfers"]
+#[ignore = "release: transfers"]
 fn a_delay_does_not_grow_while_a_move_waits_for_its_target() {
     let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
     put(&mut client, "a", (1, 1000), 0);

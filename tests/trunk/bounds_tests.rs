@@ -48,7 +48,7 @@ fn reserved(client: &mut Client) -> u32 {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_client_that_is_silent_loses_its_trunk_and_then_its_sessions() {
     let mut server = server(&[]);
     let mut silent = Trunk::to(&mut server);
@@ -72,7 +72,7 @@ fn a_client_that_is_silent_loses_its_trunk_and_then_its_sessions() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_agent_that_is_frozen_keeps_its_job_but_gets_no_further_one() {
     let mut server = server(&[]);
     let port = server.port().expect("it listens on TCP");
@@ -95,7 +95,7 @@ fn an_agent_that_is_frozen_keeps_its_job_but_gets_no_further_one() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_client_that_says_something_now_and_then_keeps_its_trunk() {
     let mut server = server(&[]);
     let mut trunk = Trunk::to(&mut server);

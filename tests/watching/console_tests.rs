@@ -93,7 +93,7 @@ fn another_user_can_use_neither_the_link_nor_the_cookie() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_bulk_move_goes_on_when_the_member_of_the_console_dies() {
     const JOBS: usize = 20_000;
     let first = Member::first("");

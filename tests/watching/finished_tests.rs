@@ -296,7 +296,7 @@ fn recording_can_be_turned_off_and_a_wrong_size_is_refused() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_full_disk_or_a_power_loss_costs_no_job() {
     let power_loss = |disk: &LoopDisk| disk.shut_down().and_then(|()| disk.mount_again());
     let disk = match LoopDisk::mount(256 << 20).and_then(|disk| power_loss(&disk).map(|()| disk)) {

@@ -19,7 +19,7 @@ fn by_instance(prometheus: &Prometheus, expression: &str) -> BTreeMap<String, St
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn prometheus_and_a_console_follow_a_replaced_member_and_renewed_certificates() {
     let mut first = Member::first("--certificate-life 1m");
     let (monitor, console) = (first.monitor(), first.console("ann"));
@@ -64,7 +64,7 @@ fn expect_served(member: &Member, monitor: &Served, operator: &Visitor) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_monitor_and_a_console_follow_a_restore_by_themselves_or_when_pointed() {
     let mut first = Member::first("");
     let (monitor, console) = (first.monitor(), first.console("ann"));
@@ -89,7 +89,7 @@ fn a_monitor_and_a_console_follow_a_restore_by_themselves_or_when_pointed() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_monitor_and_a_console_follow_a_rotation_of_the_ca() {
     let member = Member::first("");
     let (monitor, console) = (member.monitor(), member.console("ann"));

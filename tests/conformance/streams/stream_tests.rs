@@ -32,19 +32,19 @@ fn beanpole_answers_random_streams_as_beanstalkd_does() {
 }
 
 #[test]
-#[ignore = "long: .ci/run variants"]
+#[ignore = "release: variants"]
 fn three_members_answer_random_streams_as_beanstalkd_does() {
     compare_cluster(Contender::Three);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn an_agent_answers_random_streams_as_beanstalkd_does() {
     compare_cluster(Contender::Agent);
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn beanstalkd_answers_random_streams_as_itself() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("the check of random streams: beanstalkd is not installed");

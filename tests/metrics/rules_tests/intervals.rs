@@ -55,7 +55,7 @@ const FAULTS: [(&str, &[Series]); 12] = [
 const ONE_SAMPLE: [&str; 4] = ["CertificateInvalid", "PutsRefused", "JobsTimeOut", "StandsStill"];
 
 #[test]
-#[ignore = "long: .ci/run alerts"]
+#[ignore = "release: alerts"]
 fn alerts_fire_for_faults_only_at_every_scrape_interval() {
     promtool("5s", &[5, 15, 30, 45, 60].map(scenario));
 }
@@ -118,7 +118,7 @@ const SLOWED_TUBES: [(&str, Traffic); 3] = [
 ];
 
 #[test]
-#[ignore = "long: .ci/run alerts"]
+#[ignore = "release: alerts"]
 fn an_ordinary_day_raises_no_alert_but_a_slow_database_does() {
     let end = DAY_MINUTES + 27;
     let series = |name: String, value: &dyn Fn(usize) -> f64| {

@@ -99,7 +99,7 @@ fn ids_that_do_not_fit_in_memory_are_sorted_on_disk() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn no_two_flipped_bits_and_no_cut_go_unnoticed() {
     let disk = SimDisk::new();
     let places = places(30);

@@ -34,7 +34,7 @@ struct Play {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn a_set_is_its_model_whatever_happens() {
     for seed in 0..24 {
         let disk = SimDisk::new();

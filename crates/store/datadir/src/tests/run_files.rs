@@ -71,7 +71,7 @@ async fn a_backlog_of_cold_jobs_is_handed_out_in_order_by_the_member_that_it_was
 }
 
 #[tokio::test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 async fn an_interrupted_transfer_of_run_files_continues_where_it_was() {
     let Pair { before, after } = cold_pair(1500).await;
     let from = open(&after);
@@ -133,7 +133,7 @@ async fn only_missing_run_files_are_sent() {
 }
 
 #[tokio::test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 async fn a_power_failure_at_any_moment_leaves_the_old_jobs_or_the_new_ones_and_a_way_to_them() {
     let Pair { before, after } = cold_pair(900).await;
     let from = open(&after);

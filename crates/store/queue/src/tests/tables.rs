@@ -150,7 +150,7 @@ fn measure(scene: &str) {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "release: long"]
 fn estimates_of_memory_are_near_what_is_measured() {
     if let Ok(scene) = std::env::var(SCENE) {
         return measure(&scene);
