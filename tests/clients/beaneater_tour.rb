@@ -102,7 +102,7 @@ end
 
 def deadlines_are_announced(queue)
   tube = queue.tubes['soon']
-  tube.put('hurry', ttr: 1)
+  tube.put('hurry', ttr: 4)
   job = tube.reserve
   raises(Beaneater::DeadlineSoonError) { tube.reserve }
   job.delete

@@ -94,7 +94,7 @@ def tubes_are_used_watched_and_paused():
 
 def deadlines_are_announced():
     with greenstalk.Client(ADDRESS, use="soon", watch="soon") as queue:
-        job = queue.reserve_job(queue.put("hurry", ttr=1))
+        job = queue.reserve_job(queue.put("hurry", ttr=4))
         expect(greenstalk.DeadlineSoonError, queue.reserve)
         queue.delete(job)
 

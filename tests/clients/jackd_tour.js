@@ -73,7 +73,7 @@ async function tubesAreUsedAndWatched (queue) {
 }
 
 async function deadlinesAreAnnounced (queue) {
-  await queue.put('hurry', { ttr: 1 })
+  await queue.put('hurry', { ttr: 4 })
   const { id } = await queue.reserve()
   await assert.rejects(queue.reserve(), /DEADLINE_SOON/)
   await queue.delete(id)

@@ -119,7 +119,7 @@ function tubesAreUsedWatchedAndPaused(): void
 function deadlinesAreAnnounced(): void
 {
     $queue = connect();
-    $queue->put('hurry', 0, 0, 1);
+    $queue->put('hurry', 0, 0, 4);
     $job = $queue->reserve();
     throws(DeadlineSoonException::class, fn() => $queue->reserveWithTimeout(10));
     $queue->delete($job);
