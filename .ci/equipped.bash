@@ -38,7 +38,7 @@ check_dist() {
 # name server.
 check_static() {
     use_shipped amd64-static
-    timeout 1200 cargo test --workspace --test integration -- agent:: conformance::
+    timeout 1200 cargo test --workspace --test integration -- agents::local:: clients::conformance::
     chaos production --seed 1 --server "$BEANPOLE_PROGRAM" --faults dns-slow,dns-down,dns-error,dns-stale \
         --failover-limit 5000 --out "$LOGS/static-dns"
 }
@@ -53,7 +53,7 @@ check_arm64() {
     # An emulated start takes a second of CPU time, and each transcript starts its own servers. So clusters and agents
     # get only the random streams.
     export BEANPOLE_PROGRAM=$root/emulated RUST_TEST_THREADS=2 BEANPOLE_SECTIONS=2
-    timeout 2400 cargo test --workspace --test integration -- --include-ignored conformance:: released:: each_of_two_builds \
+    timeout 2400 cargo test --workspace --test integration -- --include-ignored clients::conformance:: compatibility::released:: each_of_two_builds \
         --skip transcripts_hold_for_an_agent --skip transcripts_hold_for_three_members
 }
 

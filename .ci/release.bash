@@ -193,7 +193,7 @@ check_recipes() {
 # schema and has data.
 check_alerts() {
     npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$NODE" @grafana/schema typescript@7
-    cat tests/metrics/dashboard.ts packaging/grafana/beanpole.json >"$NODE/dashboard.ts"
+    cat tests/monitoring/metrics/dashboard.ts packaging/grafana/beanpole.json >"$NODE/dashboard.ts"
     "$NODE/node_modules/.bin/tsc" --strict --noEmit --skipLibCheck --target esnext \
         --module nodenext "$NODE/dashboard.ts"
     labelled_tests alerts 600

@@ -1,5 +1,5 @@
 <?php
-// The workload of packaging/tests/restarts, for tests/frameworks/laravel.php.
+// The workload of packaging/tests/restarts, for tests/clients/frameworks/laravel.php.
 
 function boot_workload(): void
 {

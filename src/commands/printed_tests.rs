@@ -1,5 +1,5 @@
 //! Finds the commands in all messages and alerts. Each must parse, and one that changes something needs a decision in
-//! `tests/printed/commands.txt`.
+//! `tests/commands/printed/commands.txt`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -52,7 +52,8 @@ const READING: [&str; 15] = [
 
 #[test]
 fn every_printed_command_parses_and_each_that_changes_something_has_a_decision() {
-    let table = fs::read_to_string(Path::new(ROOT).join("tests/printed/commands.txt")).unwrap();
+    let table =
+        fs::read_to_string(Path::new(ROOT).join("tests/commands/printed/commands.txt")).unwrap();
     let rows = table.lines().filter(|it| !it.is_empty() && !it.starts_with('#'));
     let mut rows = Vec::from_iter(rows.map(|it| it.rsplit_once(" | ").expect(it)));
     let tests: String = files("tests").into_iter().map(|(_, text)| text).collect();
@@ -76,7 +77,7 @@ fn every_printed_command_parses_and_each_that_changes_something_has_a_decision()
         kinds.push(kind);
     }
     faults.extend(rows.iter().map(|(key, _)| format!("{key} is no longer printed")));
-    assert!(faults.is_empty(), "see tests/printed/commands.txt:\n{}", faults.join("\n"));
+    assert!(faults.is_empty(), "see tests/commands/printed/commands.txt:\n{}", faults.join("\n"));
     let count = |kind| (kind, kinds.iter().filter(|it| **it == kind).count());
     println!(
         "{} printed commands: {:?}",

@@ -1,4 +1,4 @@
-//! Installs an application of `tests/frameworks`, and runs its commands.
+//! Installs an application of `tests/clients/frameworks`, and runs its commands.
 
 use std::{
     fs::{self, File},
@@ -123,5 +123,5 @@ impl Application {
 }
 
 fn test_file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/frameworks").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/clients/frameworks").join(name)
 }

@@ -1,6 +1,6 @@
 //! Measures the jobs per second of real Laravel and Symfony workers, with round trips of 1 ms and disk writes of 2 ms.
 //!
-//! The applications are those of `tests/frameworks`. They reach three members through an agent, with TLS and
+//! The applications are those of `tests/clients/frameworks`. They reach three members through an agent, with TLS and
 //! a token, or beanstalkd directly. Each measurement has new servers and a backlog of jobs that do no work.
 //! The exit status is 1 if a worker exits or a job runs twice, and 77 if a prerequisite is missing.
 

@@ -1,4 +1,4 @@
-//! Everything that needs a person is of one of these kinds. `tests/attention` finds each in every view, in the alerts
+//! Everything that needs a person is of one of these kinds. `tests/monitoring/problems` finds each in every view, in the alerts
 //! and in the runbook, and says what was left out and why.
 
 use super::problems::Problem;

@@ -9,7 +9,7 @@ use super::run;
 
 /// The source of a minimal Laravel application.
 pub fn laravel_source() -> String {
-    repository_file("tests/frameworks/laravel.php")
+    repository_file("tests/clients/frameworks/laravel.php")
 }
 
 /// Why PHP cannot load the libraries of this source. `None` if it can.

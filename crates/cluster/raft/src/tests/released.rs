@@ -1,5 +1,5 @@
 //! Opens the data directory of a release with the clock at the moment when it was made: keys of
-//! puts are forgotten ten minutes later. `tests/released` checks the rest from outside.
+//! puts are forgotten ten minutes later. `tests/compatibility/released` checks the rest from outside.
 
 use std::fs::File;
 use std::io::Read;
@@ -48,8 +48,8 @@ fn put_with_key(body: &'static [u8]) -> Action {
 
 #[tokio::test]
 async fn keys_of_puts_that_a_release_took_are_still_known() {
-    let archive =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/released/format-1/kept.tar.gz");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../../tests/compatibility/released/format-1/kept.tar.gz");
     // With a wall clock that is behind, logical time continues where it was.
     let clock = TestClock::stopped(Duration::from_secs(9), Duration::ZERO, 5);
     let member = Member::start_on(&unpacked(&archive), clock, NO_CHECKPOINTS).await;

@@ -1,5 +1,5 @@
 //! For tests: what each step does to the state of a host. The search in `tests.rs` explores this model, and the walk in
-//! `tests/setup/walk_tests.rs` compares it with real processes.
+//! `tests/clusters/created/walk_tests.rs` compares it with real processes.
 
 use std::collections::BTreeSet;
 use std::path::Path;

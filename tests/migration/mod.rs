@@ -1,0 +1,4 @@
+//! Bringing jobs from another server.
+
+pub(crate) mod import;
+pub(crate) mod moves;
