@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use super::clients::{three, three_of};
-use crate::cluster::{Cluster, Setup};
+use super::clients::three;
+use crate::cluster::Cluster;
 use crate::trial::{Mishap, Trial};
 use crate::world::pick;
 

@@ -55,7 +55,8 @@ impl Bench {
     }
 
     pub(super) fn outcome(mut self) -> Outcome {
-        let code = self.process.wait_for_end(PATIENCE).and_then(|status| status.code());
+        // It deletes a backlog job by job, each with an fsync.
+        let code = self.process.wait_for_end(4 * PATIENCE).and_then(|status| status.code());
         let output = self.machine.log();
         let json = output.lines().find_map(|line| serde_json::from_str(line).ok());
         Outcome { code, json: json.unwrap_or_else(|| panic!("no result: {output}")), output }
