@@ -28,9 +28,13 @@ check_deny() {
 
 # A test that is ignored without the name of a check would never run, and nobody would notice.
 check_tiers() {
-    local all labelled
-    all=$(rust_sources | xargs grep -hE '^\s*#\[.*\bignore\b' | wc -l) labelled=$(release_tests | wc -l)
+    local all labelled name
+    all=$(rust_sources | xargs grep -hE '^\s*#\[(cfg_attr\(.*, *)?ignore\b' | wc -l) labelled=$(release_tests | wc -l)
     ((all == labelled)) || { echo 'an ignored test lacks the form #[ignore = "release: CHECK"] directly above its `fn`' && return 1; }
+    for name in $(release_tests | cut -d ' ' -f 1 | sort -u); do
+        [[ $(declare -f "check_$name") =~ labelled_tests\ \'?$name|${name}_tests ]] ||
+            { echo "the check $name does not run the tests with its label" && return 1; }
+    done
     echo "$labelled tests are in the release tier"
 }
 
