@@ -14,7 +14,8 @@ const UNITS: [(&str, u32); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)
 const MONTH: SignedDuration = SignedDuration::from_secs(2_630_016);
 const YEAR: SignedDuration = SignedDuration::from_secs(31_557_600);
 
-const NANOS_PER_SECOND: u128 = 1_000_000_000;
+/// The most digits after a decimal point, so that their product with any unit fits into 128 bits.
+const DECIMALS_MAX: usize = 19;
 
 /// Why a duration is invalid. The caller adds the name of the value and what was typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,13 +69,13 @@ fn parse(text: &str, unit_name: &'static str, unit: Duration) -> Result<u64, Dur
     if text.split(|char: char| !char.is_alphabetic()).any(|unit| unit == "M") {
         return Err(DurationError::Ambiguous);
     }
-    let nanos = match text.bytes().all(|byte| byte.is_ascii_digit()) {
+    let nanos = match is_digits(text) {
         true => {
             unit.as_nanos() * u128::from(text.parse::<u32>().map_err(|_| DurationError::TooLong)?)
         }
         false => sum_of_terms(&text.to_ascii_lowercase())?,
     };
-    if nanos / NANOS_PER_SECOND > u32::MAX.into() {
+    if nanos / Duration::from_secs(1).as_nanos() > u32::MAX.into() {
         return Err(DurationError::TooLong);
     }
     if !nanos.is_multiple_of(unit.as_nanos()) {
@@ -83,7 +84,7 @@ fn parse(text: &str, unit_name: &'static str, unit: Duration) -> Result<u64, Dur
     Ok(u64::try_from(nanos / unit.as_nanos()).expect("it is below the maximum"))
 }
 
-/// Adds up numbers with units, nanoseconds. jiff reads each by itself, because it would refuse `30m 1h` and `1.5d`.
+/// Adds up numbers with units, nanoseconds. jiff reads only the units, because it would refuse `30m 1h` and `1.5d`.
 fn sum_of_terms(mut text: &str) -> Result<u128, DurationError> {
     let mut nanos = 0;
     while !text.is_empty() {
@@ -91,22 +92,29 @@ fn sum_of_terms(mut text: &str) -> Result<u128, DurationError> {
             text.split_at(text.find(char::is_alphabetic).ok_or(DurationError::Syntax)?);
         let (unit, rest) =
             rest.split_at(rest.find(|char: char| !char.is_alphabetic()).unwrap_or(rest.len()));
-        nanos += billionths(number.trim())? * nanos_of_unit(unit)? / NANOS_PER_SECOND;
+        nanos += product(number.trim(), nanos_of_unit(unit)?)?;
         text = rest;
     }
     Ok(nanos)
 }
 
-/// Reads a decimal number exactly.
-fn billionths(number: &str) -> Result<u128, DurationError> {
-    let is_decimal = number.chars().all(|char| char.is_ascii_digit() || char == '.');
-    let size = number.parse::<f64>().ok().filter(|_| is_decimal).ok_or(DurationError::Syntax)?;
-    if size > u32::MAX.into() {
-        return Err(DurationError::TooLong);
+/// Multiplies a decimal number exactly.
+fn product(number: &str, unit_nanos: u128) -> Result<u128, DurationError> {
+    let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
+    if !is_digits(whole) || !is_digits(decimals) || decimals.len() > DECIMALS_MAX {
+        return Err(DurationError::Syntax);
     }
-    let seconds: SignedDuration =
-        format!("{number}s").parse().map_err(|_| DurationError::Syntax)?;
-    Ok(seconds.as_nanos().unsigned_abs())
+    let whole: u32 = whole.parse().map_err(|_| DurationError::TooLong)?;
+    let numerator = decimals.parse::<u128>().expect("it has few digits") * unit_nanos;
+    let denominator = 10_u128.pow(decimals.len() as u32);
+    match numerator.is_multiple_of(denominator) {
+        true => Ok(u128::from(whole) * unit_nanos + numerator / denominator),
+        false => Err(DurationError::Syntax),
+    }
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn nanos_of_unit(unit: &str) -> Result<u128, DurationError> {
@@ -133,7 +141,7 @@ mod tests {
             (90, &["90", " 090 ", "90S", "90\ts", "1m 30s", "1.5m", "90000ms"]),
             (600, &["10m", "10 min", "10MIN", "10 Minutes"]),
             (5400, &["1h30m", "1.5h", "1 h 30 min", "1H30m", "30m 1h", "45m45m"]),
-            (129_600, &["1.5d", "1.50 days"]),
+            (129_600, &["1.5d", "1.5000000000 days"]),
             (2_630_016, &["1month", "1 MONTHS"]),
             (31_557_600, &["1y", "1 year", "365.25d"]),
             (604_800, &["1w", "7D", "6 d 24 h", "7 days"]),
@@ -149,7 +157,7 @@ mod tests {
         for (error, texts) in [
             (Ambiguous, &["1M", "1 M", "1H30M", "1M2d"][..]),
             (Syntax, &["", "h", "+1", "-1s", "1h30", "10 20s", "1,5h", "1.5", "1e3s", "1x"]),
-            (Syntax, &["1h -5m", "1h ago", "1h, 5m", ".5h", "1.h", "01:30:00", "PT1H"]),
+            (Syntax, &["1h -5m", "1h ago", "1h, 5m", ".5h", "1.h", "01:30:00", "PT1H", "0.5ns"]),
             (Fraction("seconds"), &["500ms", "1.5s"]),
             (TooLong, &["4294967296", "49711d", "18446744073709551615s 1000ms"]),
         ] {
