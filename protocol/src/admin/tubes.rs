@@ -395,6 +395,7 @@ pub struct PatternRules {
     /// The values by their keys, as people type them.
     pub values: BTreeMap<String, String>,
     /// Always true: its tubes also get rules from less specific patterns. Commands of 0.7.0 read this field.
+    #[serde(default)]
     pub inherits: bool,
 }
 

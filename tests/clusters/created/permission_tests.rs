@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use beanpole_admin::Remote;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{Reply, Request};
+use beanpole_protocol::admin::{RefusalKind, Reply};
 use beanpole_setup::Profile;
 use beanpole_tls::{Stream, Tls};
 use serde_json::{Value, json};
@@ -129,10 +129,10 @@ async fn each_remote_request_needs_its_permission() {
             let is_change =
                 name == "limits" && request.as_object().unwrap().values().any(Value::is_u64);
             let name = if is_change { "change-limits" } else { name };
-            let parsed: Request = serde_json::from_value(request.clone()).unwrap();
+            let parsed = beanpole_json::decode_request(request.to_string().as_bytes()).unwrap();
             let reply = remote.ask(&parsed, Some(PATIENCE)).await.unwrap();
-            let is_denied = matches!(&reply, Reply::Refused { reason, .. }
-                if reason.starts_with("permission denied") || reason.starts_with("authentication failed"));
+            let is_denied = matches!(&reply, Reply::Refused { reason, kind, .. }
+                if *kind == RefusalKind::Denied || reason.starts_with("authentication failed"));
             let is_allowed = match may {
                 May::AllBut(names) => !names.contains(&name),
                 May::Only(names) => names.contains(&name),

@@ -86,6 +86,13 @@ impl Left {
         Self::unpack(&format, scene)
     }
 
+    /// The format in which the release has written it.
+    fn format(&self) -> u32 {
+        let folder = self.stem.parent().and_then(Path::to_str).expect("it is in a folder");
+        let format = folder.rsplit('-').next().and_then(|it| it.parse().ok());
+        format.expect("the folder is named format-N")
+    }
+
     /// The data directory of a member. The first is 1.
     fn data(&self, member: usize) -> PathBuf {
         self.home.path().join(format!("{member}/data"))
@@ -194,9 +201,7 @@ impl Left {
     /// What the release answered. In a scene with a transcript, that was between its two sections.
     fn answers(&self) -> Answers {
         let answers = Answers::parse(&self.name, &self.read("json"));
-        let folder = self.stem.parent().and_then(Path::to_str).expect("it is in a folder");
-        let format = folder.rsplit('-').next().and_then(|it| it.parse::<u32>().ok());
-        match format.expect("the folder is named format-N") < TIME_SHARES {
+        match self.format() < TIME_SHARES {
             true => answers.without_order_in_pools(),
             false => answers,
         }

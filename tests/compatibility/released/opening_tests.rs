@@ -5,6 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use beanpole_finished::{History, Ring, file};
+use beanpole_protocol::INHERITANCE_LEVEL;
 use beanpole_protocol::admin::{Series, Span};
 use beanpole_system::disk::RealDisk;
 use serde::Deserialize;
@@ -68,7 +69,12 @@ fn rules_and_the_changes_of_operators_are_read_from_checkpoint_and_log() {
             expect_rules(&left, name, FAILURE_RULES);
             let slow =
                 r#"{"expire":"40000d","max_reserved":"2","overrun":"10m","retry_delays":"10s,1m"}"#;
-            expect_rules(&left, &format!("{name}-slow"), slow);
+            // A pattern that was set before rules were inherited still hides the rules of the broader one.
+            let slow = match left.format() >= INHERITANCE_LEVEL {
+                true => format!("{},{}", FAILURE_RULES.trim_end_matches('}'), &slow[1..]),
+                false => slow.to_owned(),
+            };
+            expect_rules(&left, &format!("{name}-slow"), &slow);
         }
         // The transcript of 0.2.0 ends an operator's pause with `pause-tube`. Today only an operator can end it.
         if left.stem.ends_with("format-2/rules") {

@@ -7,12 +7,13 @@
 //! |---|---|---|
 //! | Empty data directory | `formation` | `bootstrap` |
 //! | Any member | `fate`, and the rule in `stop` | `running`, `stop` |
-//! | The leader | `plan` | `running`, `rules` |
+//! | The leader | `plan`, `exemptions` | `running`, `rules` |
 //!
 //! [`Peers`] is the state that those share. It knows neither Raft nor the cluster's keys, which travel over TLS.
 
 mod bootstrap;
 mod declaration;
+mod exemptions;
 mod fate;
 mod formation;
 mod member;

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::declaration::Declaration;
+use crate::exemptions::Exemptions;
 use crate::report::{Answer, MemberReport, Promise, Question, Report, Stop, Survey};
-use crate::rules::Exemptions;
 use crate::wire;
 use beanpole_system::endpoint::Endpoint;
 

@@ -373,7 +373,7 @@ fn without_a_quorum_only_one_pattern_is_tried() {
     let (member, mut declaration) = (Restored { status, ..Restored::default() }, declared("abc"));
     let values = || [("max_jobs".to_owned(), "1".to_owned())].into();
     declaration.tubes = list("xyz").into_iter().map(|pattern| (pattern, values())).collect();
-    let (survey, exemptions) = (Survey::new(), rules::Exemptions::default());
+    let (survey, exemptions) = (Survey::new(), crate::exemptions::Exemptions::default());
     let followed = rules::follow(&member, &declaration, &survey, &exemptions);
     assert!(followed.now_or_never().unwrap().is_err());
     assert_eq!(member.changes.into_inner(), 1);

@@ -157,8 +157,13 @@ mod tests {
     }
 
     fn all() -> [PatternRules; 4] {
-        ["old max_failures=9", "*.eu expire=1h", "m* max_jobs=5", "* max_failures=3 expire=2h"]
-            .map(rules)
+        [
+            "old max_failures=9",
+            "*.eu expire=1h",
+            "m* max_jobs=5",
+            "* max_failures=3 failed_to=dead retry_delays=1s expire=2h",
+        ]
+        .map(rules)
     }
 
     #[test]
@@ -209,8 +214,8 @@ mod tests {
     #[test]
     fn a_copy_keeps_what_the_pattern_and_the_change_say() {
         for (typed, expected) in [
-            ("a backoff=2s failed_to=", "a backoff=2s failed_to= max_failures=3"),
-            ("old", "old failed_to=dead retry_delays=1s"),
+            ("a backoff=2s failed_to=", "a backoff=2s failed_to=off max_failures=3 expire=2h"),
+            ("old", "old failed_to=dead retry_delays=1s expire=2h"),
             ("mail* expire=1d", "mail* expire=1d max_jobs=5"),
         ] {
             let (mut typed, all) = (change(typed), all());

@@ -476,14 +476,14 @@ mod tests {
         assert_eq!(open(&disk, true).unwrap().identity().format, 2);
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
-            bytes[12] = 8;
+            bytes[12] = 9;
             let crc = head_crc(&bytes[..FILE_BYTES]);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();
-        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 8, known: 7 }));
+        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 9, known: 8 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 8, but this beanpole supports at most 7"), "{text}");
+        assert!(text.contains("format version 9, but this beanpole supports at most 8"), "{text}");
     }
 
     #[test]
