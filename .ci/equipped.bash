@@ -13,6 +13,8 @@ check_artifacts() {
     echo "$commit" >"$LOGS/release.commit"
     timeout 1200 packaging/tests/release
     cp target/artifacts/*_{amd64,all}.deb target/packages
+    use_older
+    chaos released
     timeout 1200 packaging/tests/packages
 }
 
@@ -54,7 +56,7 @@ check_arm64() {
     # get only the random streams.
     export BEANPOLE_PROGRAM=$root/emulated RUST_TEST_THREADS=2 BEANPOLE_SECTIONS=2
     timeout 2400 cargo test --workspace --test integration -- --include-ignored clients::conformance:: compatibility::released:: each_of_two_builds \
-        --skip transcripts_hold_for_an_agent --skip transcripts_hold_for_three_members
+        --skip old_program_tests --skip transcripts_hold_for_an_agent --skip transcripts_hold_for_three_members
 }
 
 # The nodes of KUBECONFIG must have the image of packaging/image or of a release.
