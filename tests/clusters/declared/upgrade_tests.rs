@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use beanpole_system::disk::RealDisk;
+use beanpole_wal::identity;
+
 use super::mistake_tests::member;
 use super::scene::Scene;
 use crate::support::{PATIENCE, Process, wait_until};
@@ -12,6 +15,11 @@ const LACKING: &str = r#"add max_failures = "off" to [tubes."late-*"]"#;
 
 fn rules_with_off() -> String {
     format!("{RULES_WITHOUT_OFF}max_failures = 'off'\n")
+}
+
+fn rule(scene: &Scene, tube: &str, key: &str) -> Option<String> {
+    let shown = scene.hosts[0].json(&format!("tube show {tube} -b beanpole/member"));
+    shown["rules"][0]["values"][key].as_str().map(str::to_owned)
 }
 
 /// The first host has a queue that has come straight from level 6 to the floor.
@@ -118,10 +126,7 @@ fn the_rules_stay_as_stored_until_the_declaration_has_off_and_then_follow_it() {
     scene.start(0);
     scene.until_voting(1);
     let status = || scene.command(0, "cluster status");
-    let rule = |tube: &str, key: &str| {
-        let shown = scene.hosts[0].json(&format!("tube show {tube} -b beanpole/member"));
-        shown["rules"][0]["values"][key].as_str().map(str::to_owned)
-    };
+    let rule = |tube: &str, key: &str| rule(&scene, tube, key);
     wait_until("the problem names the line", PATIENCE, || status().contains(LACKING));
     let problems = scene.status(0)["problems"].clone();
     assert!(
@@ -136,9 +141,84 @@ fn the_rules_stay_as_stored_until_the_declaration_has_off_and_then_follow_it() {
     wait_until("the problem has ended", PATIENCE, || !status().contains("inherit"));
     assert_eq!(rule("late-news", "max_failures"), None);
 
-    // An operator who removes the value now means it, although the level has not risen.
+    // An operator who removes the value now means it, also with a restart, and although the level has not risen.
+    scene.kill(0);
     scene.declare(1, RULES_WITHOUT_OFF);
+    scene.start(0);
+    scene.until_voting(1);
     wait_until("the tube inherits", PATIENCE, || rule("late-news", "max_failures").is_some());
     assert!(!status().contains("inherit"));
     scene.command(0, "cluster finish-upgrade");
+}
+
+/// Starts the first host alone without `off`, and expects its rules to stay until the declaration has it.
+fn expect_rules_to_wait_for_off(scene: &Scene) {
+    scene.declare(1, RULES_WITHOUT_OFF);
+    scene.start(0);
+    scene.until_voting(1);
+    let is_named = || scene.command(0, "cluster status").contains(LACKING);
+    wait_until("the problem names the line", PATIENCE, is_named);
+    assert_eq!(rule(scene, "late-news", "max_failures"), None);
+    scene.declare(1, &rules_with_off());
+    let is_set = || rule(scene, "other", "max_jobs").as_deref() == Some("9");
+    wait_until("the rules are set", PATIENCE, is_set);
+}
+
+#[test]
+fn a_queue_that_is_recovered_from_level_6_keeps_its_rules_at_the_newest_level() {
+    let scene = Scene::new(3);
+    let host = &scene.hosts[0];
+    crate::compatibility::released::place_release(6, "hidden", &host.path("old"));
+    fs::create_dir_all(host.data().parent().unwrap()).unwrap();
+    host.output(&format!("recover --from old --to {}", host.data().display()));
+    host.create("").kill();
+    expect_rules_to_wait_for_off(&scene);
+    assert_eq!(scene.status(0)["level"], 8);
+}
+
+#[test]
+fn a_queue_that_is_recovered_before_its_declaration_has_off_keeps_its_rules() {
+    let scene = upgraded_scene();
+    let host = &scene.hosts[0];
+    fs::rename(host.data(), host.path("old")).unwrap();
+    host.output(&format!("recover --from old --to {}", host.data().display()));
+    host.create("").kill();
+    expect_rules_to_wait_for_off(&scene);
+}
+
+#[test]
+fn members_that_have_joined_since_the_rise_keep_the_rules_without_the_upgraded_one() {
+    let scene = upgraded_scene();
+    scene.declare(3, RULES_WITHOUT_OFF);
+    (0..3).for_each(|host| scene.start(host));
+    scene.until_voting(3);
+    let is_marked = |host: usize| {
+        identity::read(&RealDisk, &scene.hosts[host].data()).unwrap().unwrap().has_old_rules
+    };
+    wait_until("the others have the mark", PATIENCE, || is_marked(1) && is_marked(2));
+    scene.wipe(0);
+    scene.start(0);
+    scene.until_voting(3);
+    let is_named = || scene.command(0, "cluster status").contains(LACKING);
+    wait_until("the new leader names the line", PATIENCE, is_named);
+    assert_eq!(rule(&scene, "late-news", "max_failures"), None);
+    scene.declare(3, &rules_with_off());
+    wait_until("no member has the mark", PATIENCE, || !(0..3).any(is_marked));
+}
+
+#[test]
+fn a_queue_of_the_last_release_may_lose_an_off_value_together_with_its_upgrade() {
+    let scene = Scene::new(3);
+    crate::compatibility::released::place_release(7, "pools", &scene.hosts[0].data());
+    let mut server = scene.hosts[0].create("");
+    scene.command(0, "tube set * max_failures=1");
+    scene.command(0, "tube set late-* max_jobs=3 max_failures=off");
+    assert_eq!(rule(&scene, "late-news", "max_failures"), None);
+    server.kill();
+    scene.declare(1, RULES_WITHOUT_OFF);
+    scene.start(0);
+    scene.until_voting(1);
+    let inherits = || rule(&scene, "late-news", "max_failures").is_some();
+    wait_until("the tube inherits", PATIENCE, inherits);
+    assert_eq!(scene.status(0)["level"], 7);
 }

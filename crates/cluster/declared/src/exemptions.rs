@@ -1,10 +1,14 @@
-//! Finds the `off` values that a rise of the level has stored, and that the declaration lacks.
+//! Protects the `off` values with which the rise to [`INHERITANCE_LEVEL`] keeps the rules of each tube.
+//!
+//! That rise waits for no declaration, and one that lacks those values would remove them again, with nobody watching.
+//! So data from below that level has a mark, until a declaration has had them. Whoever removes one after that means it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::declaration::Declaration;
-use beanpole_protocol::admin::TRASH_PREFIX;
+use crate::member::Member;
+use crate::report::{Survey, members};
+use beanpole_protocol::admin::{PatternRules, TRASH_PREFIX};
 use beanpole_protocol::{
     INHERITANCE_LEVEL, TubePattern, TubeRule, TubeRules, exemptions, rule_name,
 };
@@ -12,37 +16,45 @@ use beanpole_protocol::{
 /// The rules of one pattern, by their keys.
 pub(crate) type Values = BTreeMap<String, String>;
 
-/// Protects the `off` values with which the rise to [`INHERITANCE_LEVEL`] keeps the rules of each tube. That rise waits for
-/// no declaration, and one that lacks those values would remove them again, with nobody watching.
-#[derive(Debug, Default)]
-pub(crate) struct Exemptions {
-    /// Whether this process has seen a declaration that lacked none. Whoever removes a value from that one means it.
-    were_declared: AtomicBool,
+pub(crate) fn by_pattern(rules: Vec<PatternRules>) -> BTreeMap<String, Values> {
+    rules.into_iter().map(|it| (it.pattern, it.values)).collect()
 }
 
-impl Exemptions {
-    /// The error has the lines that the declaration lacks.
-    pub(crate) fn check(
-        &self,
-        declaration: &Declaration,
-        level: u32,
-        stored: &BTreeMap<String, Values>,
-    ) -> Result<(), String> {
-        // The next level waits for this check, so a cluster beyond it has passed.
-        if level != INHERITANCE_LEVEL || self.were_declared.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let lacking = lacking_exemptions(declaration, stored);
-        if lacking.is_empty() {
-            self.were_declared.store(true, Ordering::Relaxed);
-            return Ok(());
-        }
-        Err(format!(
-            "the tube rules stay as they are, because declared tubes would otherwise inherit the rules of broader \
-             patterns: add {}",
-            lacking.join("; ")
-        ))
+/// Clears the member's mark if the declaration lacks nothing. Otherwise a member takes it over from any other, because
+/// one that has joined since the rise may be the only one left when the declaration is corrected.
+pub(crate) async fn update_mark(
+    member: &dyn Member,
+    level: Option<u32>,
+    declaration: &Declaration,
+    survey: &Survey,
+) {
+    let had_mark = member.has_old_rules();
+    let is_marked_anywhere = had_mark || members(survey).any(|(_, it)| it.has_old_rules);
+    if !is_marked_anywhere {
+        return;
     }
+    // Below that level, the rules do not have their `off` values yet.
+    let needs_mark = level < Some(INHERITANCE_LEVEL)
+        || check(declaration, &by_pattern(member.local_rules())).is_err();
+    if needs_mark != had_mark {
+        member.set_old_rules(needs_mark).await;
+    }
+}
+
+/// The error has the lines that the declaration lacks.
+pub(crate) fn check(
+    declaration: &Declaration,
+    stored: &BTreeMap<String, Values>,
+) -> Result<(), String> {
+    let lacking = lacking_exemptions(declaration, stored);
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "the tube rules stay as they are, because declared tubes would otherwise inherit the rules of broader \
+         patterns: add {}",
+        lacking.join("; ")
+    ))
 }
 
 /// For each declared table, the stored values that keep its tubes from inheriting a rule, and that it lacks.
@@ -95,35 +107,21 @@ mod tests {
     const WITHOUT_OFF: [&str; 2] = ["* max_jobs=9", "a max_failures=1"];
     const WITH_OFF: [&str; 2] = ["* max_jobs=9", "a max_failures=1 max_jobs=off"];
 
-    fn check(exemptions: &Exemptions, tables: &[&str], level: u32, stored: &[&str]) -> bool {
-        let declaration = Declaration { tubes: book(tables), ..declared("a") };
-        exemptions.check(&declaration, level, &book(stored)).is_ok()
-    }
-
     #[test]
     fn only_a_stored_exemption_that_is_needed_and_not_declared_holds_the_rules_back() {
-        let cases: [(&[&str], u32, &[&str], bool); 6] = [
-            (&WITHOUT_OFF, 7, &WITH_OFF, false),
-            (&WITH_OFF, 7, &WITH_OFF, true),
+        let cases: [(&[&str], &[&str], bool); 5] = [
+            (&WITHOUT_OFF, &WITH_OFF, false),
+            (&WITH_OFF, &WITH_OFF, true),
             // The tube inherits already, or will have nothing to inherit.
-            (&WITHOUT_OFF, 7, &WITHOUT_OFF, true),
-            (&["* max_failures=2", "a max_failures=1"], 7, &WITH_OFF, true),
+            (&WITHOUT_OFF, &WITHOUT_OFF, true),
+            (&["* max_failures=2", "a max_failures=1"], &WITH_OFF, true),
             // The pattern is not declared, so it stays as it is.
-            (&["* max_jobs=9"], 7, &WITH_OFF, true),
-            (&WITHOUT_OFF, 8, &WITH_OFF, true),
+            (&["* max_jobs=9"], &WITH_OFF, true),
         ];
-        for (tables, level, stored, expected) in cases {
-            let passes = check(&Exemptions::default(), tables, level, stored);
-            assert_eq!(passes, expected, "{tables:?} at level {level} over {stored:?}");
+        for (tables, stored, expected) in cases {
+            let declaration = Declaration { tubes: book(tables), ..declared("a") };
+            let passes = check(&declaration, &book(stored)).is_ok();
+            assert_eq!(passes, expected, "{tables:?} over {stored:?}");
         }
-    }
-
-    #[test]
-    fn an_exemption_can_be_removed_once_it_was_declared_at_its_level() {
-        let exemptions = Exemptions::default();
-        assert!(check(&exemptions, &WITHOUT_OFF, 6, &WITHOUT_OFF));
-        assert!(!check(&exemptions, &WITHOUT_OFF, 7, &WITH_OFF));
-        assert!(check(&exemptions, &WITH_OFF, 7, &WITH_OFF));
-        assert!(check(&exemptions, &WITHOUT_OFF, 7, &WITH_OFF));
     }
 }

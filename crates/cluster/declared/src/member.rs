@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 
 use crate::declaration::DeclaredClient;
-use beanpole_protocol::admin::{Administrator, ClusterStatus};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, PatternRules};
 
 /// A running member.
 pub trait Member: Administrator {
@@ -18,6 +18,15 @@ pub trait Member: Administrator {
 
     /// Whether it has applied the removal of this member.
     fn is_removed(&self, member: u64) -> bool;
+
+    /// The tube rules that it has applied, without asking the leader.
+    fn local_rules(&self) -> Vec<PatternRules>;
+
+    /// Whether its tube rules are from before tubes inherited rules, and no declaration has been adapted to that yet.
+    fn has_old_rules(&self) -> bool;
+
+    /// Durably changes that mark.
+    fn set_old_rules(&self, has_old_rules: bool) -> BoxFuture<'_, ()>;
 
     /// As the leader, commits a new member id. The error is for people.
     fn enrol(&self) -> BoxFuture<'_, Result<u64, String>>;

@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::declaration::Declaration;
-use crate::exemptions::Exemptions;
 use crate::report::{Answer, MemberReport, Promise, Question, Report, Stop, Survey};
 use crate::wire;
 use beanpole_system::endpoint::Endpoint;
@@ -39,7 +38,6 @@ pub struct Peers {
     pub(crate) takes_puts: AtomicBool,
     /// The last report of this member, which is still needed when its server has ended.
     pub(crate) own: Mutex<Option<MemberReport>>,
-    pub(crate) exemptions: Exemptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +63,6 @@ impl Peers {
             admitted: Mutex::default(),
             takes_puts: AtomicBool::new(false),
             own: Mutex::default(),
-            exemptions: Exemptions::default(),
         })
     }
 

@@ -77,6 +77,9 @@ pub(crate) struct MemberReport {
     /// The removal of the member that has asked is committed.
     pub(crate) is_asker_removed: bool,
     pub(crate) stop: Stop,
+    /// See [`Member::has_old_rules`](crate::Member::has_old_rules). A report of 0.7.0 lacks it.
+    #[serde(default)]
+    pub(crate) has_old_rules: bool,
 }
 
 /// How far a member is from stopping.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::declaration::Declaration;
-use crate::exemptions::{Exemptions, Values};
+use crate::exemptions::{self, Values, by_pattern};
 use crate::member::Member;
 use crate::peers::Peers;
 use crate::report::{Survey, members};
@@ -43,17 +43,16 @@ impl Peers {
         check_agreement(&self.declaration(), &survey)
     }
 
-    /// Compares the declaration with the `stored` rules, which must have been read after the `level`.
+    /// Checks that the declaration would keep the `off` values that a rise of the level has given the member's rules.
     ///
     /// # Errors
     ///
     /// The lines that the declaration lacks.
-    pub fn check_exemptions(
-        &self,
-        level: u32,
-        stored: &BTreeMap<String, Values>,
-    ) -> Result<(), String> {
-        self.exemptions.check(&self.declaration(), level, stored)
+    pub fn check_exemptions(&self, member: &dyn Member) -> Result<(), String> {
+        match member.has_old_rules() {
+            true => exemptions::check(&self.declaration(), &by_pattern(member.local_rules())),
+            false => Ok(()),
+        }
     }
 }
 
@@ -62,7 +61,6 @@ pub(crate) async fn follow(
     leader: &dyn Member,
     declaration: &Declaration,
     survey: &Survey,
-    exemptions: &Exemptions,
 ) -> Result<(), String> {
     check_agreement(declaration, survey)?;
     // Read before the rules, which have their exemptions only from this level on.
@@ -71,8 +69,10 @@ pub(crate) async fn follow(
         return Ok(());
     }
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
-    let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
-    exemptions.check(declaration, level, &present)?;
+    let present = by_pattern(rules);
+    if leader.has_old_rules() {
+        exemptions::check(declaration, &present)?;
+    }
     let (mut pending, mut outcome) = (declaration.invalid_patterns.clone(), Ok(()));
     for (pattern, declared) in in_order(&declaration.tubes) {
         let old = present.get(pattern.as_str()).cloned().unwrap_or_default();

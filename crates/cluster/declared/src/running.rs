@@ -11,7 +11,8 @@ use crate::fate::{self, Fate};
 use crate::member::Member;
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Introduction, MemberReport, Question, Survey, members};
-use crate::{plan, rules, wire};
+use crate::{exemptions, plan, rules, wire};
+use beanpole_protocol::INHERITANCE_LEVEL;
 use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, Reply, Request, Role};
 use beanpole_tls::Stream;
 
@@ -72,6 +73,8 @@ impl Peers {
             log_end: member.log_end(),
             is_asker_removed: false,
             stop: *self.stop.lock(),
+            // Below that level, it has not compared its declaration yet.
+            has_old_rules: member.has_old_rules() && status.level >= Some(INHERITANCE_LEVEL),
         }
     }
 
@@ -125,6 +128,9 @@ impl Peers {
             member.expel(&fate.to_string());
             return false;
         }
+        // The leader must not follow a later declaration than it has compared here.
+        let declaration = self.declaration();
+        exemptions::update_mark(member, status.level, &declaration, &survey).await;
         if own.leader.as_ref() != Some(&self.address) {
             self.admitted.lock().clear();
             self.note(Source::Rules, None);
@@ -139,7 +145,7 @@ impl Peers {
         if listed.iter().any(|address| !survey.contains_key(address)) {
             survey.extend(self.survey(listed).await);
         }
-        let followed = rules::follow(member, &self.declaration(), &survey, &self.exemptions).await;
+        let followed = rules::follow(member, &declaration, &survey).await;
         self.note(Source::Rules, followed.err());
         let planned = self.plan(&status, &survey);
         self.note(Source::Membership, planned.as_ref().err().cloned());

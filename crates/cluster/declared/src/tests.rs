@@ -13,7 +13,7 @@ use crate::report::{MemberReport, Promise, Report, Stop, Survey};
 use crate::stop::{self, Verdict};
 use crate::{Member, Peers, plan, rules};
 use beanpole_protocol::admin::{
-    Administrator, ClusterStatus, Contact, MemberStatus, Reply, Request, Role,
+    Administrator, ClusterStatus, Contact, MemberStatus, PatternRules, Reply, Request, Role,
 };
 
 fn list(letters: &str) -> BTreeSet<String> {
@@ -343,6 +343,15 @@ impl Member for Restored {
     fn is_removed(&self, _: u64) -> bool {
         false
     }
+    fn local_rules(&self) -> Vec<PatternRules> {
+        Vec::new()
+    }
+    fn has_old_rules(&self) -> bool {
+        false
+    }
+    fn set_old_rules(&self, _: bool) -> BoxFuture<'_, ()> {
+        unreachable!()
+    }
     fn enrol(&self) -> BoxFuture<'_, Result<u64, String>> {
         unreachable!()
     }
@@ -373,8 +382,8 @@ fn without_a_quorum_only_one_pattern_is_tried() {
     let (member, mut declaration) = (Restored { status, ..Restored::default() }, declared("abc"));
     let values = || [("max_jobs".to_owned(), "1".to_owned())].into();
     declaration.tubes = list("xyz").into_iter().map(|pattern| (pattern, values())).collect();
-    let (survey, exemptions) = (Survey::new(), crate::exemptions::Exemptions::default());
-    let followed = rules::follow(&member, &declaration, &survey, &exemptions);
+    let survey = Survey::new();
+    let followed = rules::follow(&member, &declaration, &survey);
     assert!(followed.now_or_never().unwrap().is_err());
     assert_eq!(member.changes.into_inner(), 1);
 }

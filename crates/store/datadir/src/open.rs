@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use beanpole_cold::RunOptions;
@@ -73,6 +73,8 @@ pub struct Store {
     incarnation: AtomicU64,
     /// The level for which the directory is marked.
     level: Arc<AtomicU32>,
+    /// A copy of the identity's mark, which can be read while the disk hangs.
+    has_old_rules: AtomicBool,
     pub(crate) files: Option<Files>,
 }
 
@@ -181,6 +183,7 @@ impl Store {
             incarnation: AtomicU64::new(1),
             // No older version will ever read this store.
             level: Arc::new(Level::NEWEST.0.into()),
+            has_old_rules: AtomicBool::new(false),
             files: None,
         };
         (store, Upkeep::in_memory(state))
@@ -218,6 +221,21 @@ impl Store {
     /// True if the directory has that mark. Blocks.
     pub fn is_rolled_back(&self) -> bool {
         self.files.as_ref().is_some_and(|files| files.directory.lock().is_rolled_back())
+    }
+
+    /// See [`Identity::has_old_rules`].
+    pub fn has_old_rules(&self) -> bool {
+        self.has_old_rules.load(Ordering::Relaxed)
+    }
+
+    /// Changes that mark. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk. The change then lasts only until the next start.
+    pub fn set_old_rules(&self, has_old_rules: bool) -> Result<(), StorageError> {
+        self.has_old_rules.store(has_old_rules, Ordering::Relaxed);
+        self.files.iter().try_for_each(|it| it.directory.lock().set_old_rules(has_old_rules))
     }
 
     /// The level for which the directory is marked. Versions that do not know it cannot start
@@ -356,6 +374,7 @@ impl Opening {
             gauges: space.gauges(),
             log: LogFound::new(wal, recovered)?,
             incarnation: AtomicU64::new(incarnation),
+            has_old_rules: AtomicBool::new(identity.has_old_rules),
             level: Arc::clone(&context.level),
             files: Some(Files {
                 directory: self.directory,
@@ -421,7 +440,11 @@ impl Opening {
         if identity.is_complete {
             self.refuse_missing("checkpoints")?;
         }
-        Ok(identity)
+        // A member that is still joining has the first format, whose release had no declarations.
+        if Level::FIRST.0 < identity.format && identity.format < Level::INHERITED_RULES.0 {
+            directory.set_old_rules(true)?;
+        }
+        Ok(directory.identity())
     }
 
     /// Logs what an empty directory means. Only the first member of a cluster begins a new queue.

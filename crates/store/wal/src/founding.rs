@@ -18,6 +18,7 @@ pub struct Founding {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     lock: Arc<dyn DiskLock>,
+    has_old_rules: bool,
     is_finished: bool,
 }
 
@@ -33,7 +34,8 @@ impl Founding {
         // Again under the lock: a server may have started here meanwhile.
         refuse_data(&*disk, path)?;
         replace_file(&*disk, path, UNFINISHED, &[]).context(Part::Directory, "write", path)?;
-        let founding = Self { disk, path: path.to_owned(), lock, is_finished: false };
+        let founding =
+            Self { disk, path: path.to_owned(), lock, has_old_rules: false, is_finished: false };
         founding.remove_parts()?;
         Ok(founding)
     }
@@ -53,13 +55,24 @@ impl Founding {
         Arc::clone(&self.lock)
     }
 
+    /// Gives the directory the mark [`Identity::has_old_rules`].
+    pub fn mark_old_rules(&mut self) {
+        self.has_old_rules = true;
+    }
+
     /// Gives the directory to `owner`. All its parts must be durable.
     ///
     /// # Errors
     /// An error of the disk.
     pub fn finish(mut self, owner: Owner) -> Result<(), StorageError> {
         // Its records may be of the newest kinds, and no older version has been here.
-        let identity = Identity { owner, incarnation: 1, is_complete: true, format: FORMAT_NEWEST };
+        let identity = Identity {
+            owner,
+            incarnation: 1,
+            is_complete: true,
+            format: FORMAT_NEWEST,
+            has_old_rules: self.has_old_rules,
+        };
         write(&*self.disk, &self.path, &identity)?;
         self.is_finished = true;
         // The identity counts more than the mark, so it does not matter when this becomes durable.

@@ -5,9 +5,9 @@
 //! disk may not be mounted. `founding` makes a directory that has data from its beginning.
 //!
 //! ```text
-//!  0 magic  8     16 cluster 16     40 incarnation  8     52 zero  12
-//!  8 crc    4     32 member   8     48 is complete  4     64 unused or absent, up to 4,096
-//! 12 format 4
+//!  0 magic  8     16 cluster 16     40 incarnation  8     52 has old rules 4
+//!  8 crc    4     32 member   8     48 is complete  4     56 zero          8
+//! 12 format 4                                             64 unused or absent, up to 4,096
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -70,6 +70,9 @@ pub struct Identity {
     pub is_complete: bool,
     /// The format of the directory: a version that does not know it refuses to start here.
     pub format: u32,
+    /// The tube rules are from before tubes inherited rules, and no declaration has been adapted to that yet. It is
+    /// stored here because only this file can be written on a full disk.
+    pub has_old_rules: bool,
 }
 
 /// True if the directory has an identity, so that it is not new.
@@ -112,6 +115,7 @@ impl DataDirectory {
                     incarnation: 0,
                     is_complete: false,
                     format: FORMAT_FIRST,
+                    has_old_rules: false,
                 };
                 write(&*disk, path, &new)?;
                 new
@@ -227,6 +231,14 @@ impl DataDirectory {
     /// An error of the disk.
     pub fn set_complete(&mut self) -> Result<(), StorageError> {
         self.replace(Identity { is_complete: true, ..self.identity })
+    }
+
+    /// Sets [`Identity::has_old_rules`].
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn set_old_rules(&mut self, has_old_rules: bool) -> Result<(), StorageError> {
+        self.replace(Identity { has_old_rules, ..self.identity })
     }
 
     /// Raises the format of the directory, so that versions which do not know it refuse to start
@@ -388,6 +400,7 @@ fn encode(identity: &Identity) -> [u8; FILE_BYTES] {
     bytes[32..40].copy_from_slice(&identity.owner.member.to_le_bytes());
     bytes[40..48].copy_from_slice(&identity.incarnation.to_le_bytes());
     bytes[48..52].copy_from_slice(&u32::from(identity.is_complete).to_le_bytes());
+    bytes[52..56].copy_from_slice(&u32::from(identity.has_old_rules).to_le_bytes());
     head::seal(bytes, MAGIC)
 }
 
@@ -397,6 +410,7 @@ fn decode(bytes: &[u8; FILE_BYTES]) -> Option<Identity> {
         incarnation: u64_at(bytes, 40),
         is_complete: u32_at(bytes, 48) != 0,
         format: u32_at(bytes, 12),
+        has_old_rules: u32_at(bytes, 52) != 0,
     })
 }
 
@@ -428,7 +442,13 @@ mod tests {
         first.set_complete().unwrap();
         assert_eq!(first.raise_incarnation().unwrap(), 2);
         let second = open(&disk.crash(Crash::LoseAll), true).unwrap();
-        let expected = Identity { owner: NEWCOMER, incarnation: 2, is_complete: true, format: 1 };
+        let expected = Identity {
+            owner: NEWCOMER,
+            incarnation: 2,
+            is_complete: true,
+            format: 1,
+            has_old_rules: false,
+        };
         assert_eq!(second.identity(), expected);
     }
 

@@ -29,8 +29,13 @@ fn open(disk: &SimDisk, must_exist: bool) -> DataDirectory {
 
 #[test]
 fn an_identity_is_what_releases_wrote() {
-    let identity =
-        |incarnation, is_complete| Identity { owner: OWNER, incarnation, is_complete, format: 1 };
+    let identity = |incarnation, is_complete| Identity {
+        owner: OWNER,
+        incarnation,
+        is_complete,
+        format: 1,
+        has_old_rules: false,
+    };
     let of_level_2 = Identity { format: 2, ..identity(3, true) };
     golden::check(
         "crates/store/wal/src/golden/identity.txt",

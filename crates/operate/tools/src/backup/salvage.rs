@@ -17,6 +17,7 @@ use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
 use beanpole_wal::founding::Founding;
+use beanpole_wal::identity;
 
 /// A leader that loses its majority may go on for this long before it notices, milliseconds. What other members acknowledge
 /// meanwhile does not come to the followers that still hear it.
@@ -110,7 +111,10 @@ fn make(
     (from, to): (&Path, &Path),
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
 ) -> Result<Restored, BackupError> {
-    let target = Founding::begin(Arc::new(RealDisk), to).map_err(OpenError::from)?;
+    let mut target = Founding::begin(Arc::new(RealDisk), to).map_err(OpenError::from)?;
+    if matches!(identity::read(&RealDisk, from), Ok(Some(old)) if old.has_old_rules) {
+        target.mark_old_rules();
+    }
     // No server may start there before the run files are removed.
     let lock = target.lock();
     let made = write(&salvage, (from, target), look);

@@ -62,10 +62,7 @@ impl Delegate for Operator {
 
     fn level_obstacle(&self) -> Option<String> {
         let peers = self.peers.as_ref()?;
-        let level = self.member.read(|queue, _| queue.level());
-        let Reply::Rules { rules } = self.rules(&Visible::All) else { return None };
-        let stored = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
-        let lacking = peers.check_exemptions(level.0, &stored).err();
+        let lacking = peers.check_exemptions(self).err();
         // Another member may declare other rules, which this one cannot check.
         lacking.or_else(|| {
             let problem = peers.problems().into_iter().next()?;

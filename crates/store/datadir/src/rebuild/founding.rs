@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel, sync_channel};
 use std::time::Duration;
 
-use beanpole_queue::Record;
+use beanpole_queue::{Level, Record};
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
 use beanpole_system::random;
@@ -49,7 +49,7 @@ pub fn first_member() -> Owner {
 ///
 /// An error of the disk, that of a record, or too little space to finish the jobs. Nothing is left in the directory then.
 pub fn found<E: From<OpenError>>(
-    founding: Founding,
+    mut founding: Founding,
     clock: &Arc<dyn Clock>,
     note: Bytes,
     records: impl Iterator<Item = Result<Record, E>>,
@@ -63,7 +63,16 @@ pub fn found<E: From<OpenError>>(
     background.handle().set_pace(Pace::Hurried);
     let checkpoints =
         Checkpoints::open(Arc::clone(&disk), &dir.join("checkpoints"), background.handle());
+    let (mut level, mut has_rules) = (Level::FIRST, false);
+    let records = records.inspect(|record| match record {
+        Ok(Record::Level(recorded)) => level = *recorded,
+        Ok(Record::Rules(..)) => has_rules = true,
+        _ => {}
+    });
     let written = write_checkpoint(&checkpoints.map_err(OpenError::from)?, owner.cluster, records)?;
+    if has_rules && level < Level::INHERITED_RULES {
+        founding.mark_old_rules();
+    }
     require_space(&*disk, &dir, &written).map_err(OpenError::from)?;
     let lock = Some(founding.lock());
     let options = WalOptions { may_create: true, lock, ..WalOptions::new(owner, now) };

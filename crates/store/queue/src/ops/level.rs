@@ -43,7 +43,7 @@ impl Level {
 
     /// Each rule comes from the most specific pattern that sets it, and some rules imply `overrun`. None applies
     /// to the trash.
-    pub(crate) const INHERITED_RULES: Self = Self(7);
+    pub const INHERITED_RULES: Self = Self(7);
 
     /// A keyed put that has waited at an absent member is refused if its key may be forgotten.
     pub(crate) const LATE_PUTS: Self = Self(7);

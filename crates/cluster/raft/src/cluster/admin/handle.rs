@@ -26,6 +26,8 @@ use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
     Level, LogicalTime, MissedRun, OperatorAction, OperatorOutcome, Part, Peer, Precondition, Queue,
 };
+use beanpole_system::chain::Chain;
+use beanpole_system::task;
 
 /// The pause between two reads of the log, in which the member does its other work.
 const READ_PAUSE: Duration = Duration::from_millis(1);
@@ -211,10 +213,18 @@ impl Administration {
         self.cluster.store.downgrade_window().is_some()
     }
 
-    /// Refuses a request that needs level `needed` while a member that may become leader runs an
-    /// older version.
-    pub fn require_members(&self, needed: Level) -> BoxFuture<'_, Result<(), Refusal>> {
-        Box::pin(self.cluster.require_members(needed))
+    /// See [`Identity::has_old_rules`](beanpole_wal::identity::Identity::has_old_rules).
+    pub fn has_old_rules(&self) -> bool {
+        self.cluster.store.has_old_rules()
+    }
+
+    /// Changes that mark, and logs a failure to store it.
+    pub async fn set_old_rules(&self, has_old_rules: bool) {
+        let store = Arc::clone(&self.cluster.store);
+        let stored = task::blocking(move || store.set_old_rules(has_old_rules)).await;
+        if let Err(error) = stored.expect("marking a directory does not panic") {
+            tracing::warn!(target: "beanpole", "cannot store the state of the tube rules: {}", Chain(&error));
+        }
     }
 
     /// This member's id.

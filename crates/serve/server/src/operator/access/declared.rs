@@ -6,11 +6,12 @@ use futures_util::future::BoxFuture;
 use subtle::ConstantTimeEq;
 
 use crate::access::{Rights, hash};
+use crate::operator::jobs::rule_checks::pattern_rules;
 use crate::operator::state::Operator;
 use beanpole_declared::{DeclaredClient, MEMBER_TOKEN_NAME, Member, PROBE_BYTE, Peers};
 use beanpole_link::Guests;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::ClusterStatus;
+use beanpole_protocol::admin::{ClusterStatus, PatternRules};
 use beanpole_tls::Stream;
 
 /// Takes the questions of peers on the member port, and passes other guests on.
@@ -69,6 +70,18 @@ impl Member for Operator {
 
     fn is_removed(&self, member: u64) -> bool {
         self.member.is_removed(member)
+    }
+
+    fn local_rules(&self) -> Vec<PatternRules> {
+        self.member.read(|queue, _| pattern_rules(queue.rules()))
+    }
+
+    fn has_old_rules(&self) -> bool {
+        self.member.has_old_rules()
+    }
+
+    fn set_old_rules(&self, has_old_rules: bool) -> BoxFuture<'_, ()> {
+        Box::pin(self.member.set_old_rules(has_old_rules))
     }
 
     fn enrol(&self) -> BoxFuture<'_, Result<u64, String>> {

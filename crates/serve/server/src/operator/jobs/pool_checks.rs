@@ -6,6 +6,9 @@ use beanpole_protocol::{
     rules_in_force,
 };
 
+/// A member serves only at levels at which tubes inherit rules.
+const INHERITS: bool = true;
+
 /// Why pools would not work as their rules suggest.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::operator) enum PoolError {
@@ -115,6 +118,6 @@ impl Book<'_> {
 
     fn effective(&self, tubes: &str) -> Vec<EffectiveRule<'_>> {
         let matching = self.all.iter().copied().filter(|(pattern, _)| pattern.matches(tubes));
-        effective_rules(matching, self.all.iter().copied(), true)
+        effective_rules(matching, self.all.iter().copied(), INHERITS)
     }
 }

@@ -57,6 +57,13 @@ pub(in crate::operator) enum RulesError {
 pub(in crate::operator) fn told<'a>(
     rules: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
 ) -> Reply {
+    Reply::Rules { rules: pattern_rules(rules) }
+}
+
+/// The rules of patterns as text.
+pub(in crate::operator) fn pattern_rules<'a>(
+    rules: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>,
+) -> Vec<PatternRules> {
     let values = |rules: &TubeRules| {
         rules.iter().map(|rule| (rule.key().to_owned(), rule.value())).collect()
     };
@@ -65,7 +72,7 @@ pub(in crate::operator) fn told<'a>(
         values: values(rules),
         inherits: true,
     };
-    Reply::Rules { rules: rules.map(of_pattern).collect() }
+    rules.map(of_pattern).collect()
 }
 
 /// The rules that the queue has for exactly this pattern.

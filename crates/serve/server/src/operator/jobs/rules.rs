@@ -68,7 +68,6 @@ impl Operator {
         let (pattern, rules) = changed.map_err(|error| Refusal::Request(error.to_string()))?;
         let (minute, _) = minute_of(self.member.wall());
         let part = Part::Rules { pattern: pattern.clone(), rules: rules.clone(), minute };
-        self.member.require_members(part.level()).await?;
         let is_done = || self.member.read(|queue, _| rules_of(queue, &pattern) == rules);
         self.member.propose_until(part, "changing the rules", is_done).await?;
         let values: Vec<String> =
