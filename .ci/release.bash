@@ -89,26 +89,28 @@ check_planted() {
     PLANTED_PROGRAM=$PWD/target/planted/release/beanpole labelled_tests planted
 }
 
-# The tests of the quick tier and of the gate pass repeatedly while other processes keep two cores busy.
-check_busy() {
+# Runs `cargo test` so many times with these further arguments, while other processes keep two cores busy.
+test_while_busy() {
     local round started
-    cargo test --no-run
-    cargo test --workspace --no-run
+    cargo test "${@:2}" --no-run
     trap 'kill $(jobs -p)' EXIT
     taskset --cpu-list --pid 0,1 $BASHPID
     for ((round = 0; round < BUSY_LOOPS; round++)); do
         while :; do :; done &
     done
-    for ((round = 1; round <= BUSY_QUICK_ROUNDS; round++)); do
+    for ((round = 1; round <= $1; round++)); do
         started=$SECONDS
-        timeout 1800 cargo test
-        echo "passed: round $round of the quick tier, $((SECONDS - started)) s"
+        timeout 7200 cargo test "${@:2}"
+        echo "passed: round $round, $((SECONDS - started)) s"
     done
-    for ((round = 1; round <= BUSY_GATE_ROUNDS; round++)); do
-        started=$SECONDS
-        timeout 7200 cargo test --workspace --no-fail-fast
-        echo "passed: round $round of the gate's tests, $((SECONDS - started)) s"
-    done
+}
+
+check_busy-quick() {
+    test_while_busy "$BUSY_QUICK_ROUNDS"
+}
+
+check_busy-gate() {
+    test_while_busy "$BUSY_GATE_ROUNDS" --workspace --no-fail-fast
 }
 
 # The recommended setup keeps its promises under faults, with the real failover limit.

@@ -7,7 +7,7 @@ use beanpole_wal::identity;
 
 use super::mistake_tests::member;
 use super::scene::Scene;
-use crate::support::{PATIENCE, Process, wait_until};
+use crate::support::{Machine, PATIENCE, Process, wait_until};
 
 /// The release has stored both patterns, but with `max_jobs = 2` for the first.
 const RULES_WITHOUT_OFF: &str = "[tubes.'*']\nmax_failures = 1\nmax_jobs = 9\n[tubes.'late-*']\nbackoff = '40000d'\nmax_jobs = 3\n";
@@ -151,6 +151,14 @@ fn the_rules_stay_as_stored_until_the_declaration_has_off_and_then_follow_it() {
     scene.command(0, "cluster finish-upgrade");
 }
 
+/// Damages the host's directory `old` without a loss of jobs, and recovers its queue from there.
+fn recover_old(host: &Machine) {
+    fs::create_dir_all(host.data().parent().unwrap()).unwrap();
+    fs::remove_file(host.path("old/wal/hard")).unwrap();
+    host.output(&format!("recover --from old --to {}", host.data().display()));
+    host.create("").kill();
+}
+
 /// Starts the first host alone without `off`, and expects its rules to stay until the declaration has it.
 fn expect_rules_to_wait_for_off(scene: &Scene) {
     scene.declare(1, RULES_WITHOUT_OFF);
@@ -169,9 +177,7 @@ fn a_queue_that_is_recovered_from_level_6_keeps_its_rules_at_the_newest_level() 
     let scene = Scene::new(3);
     let host = &scene.hosts[0];
     crate::compatibility::released::place_release(6, "hidden", &host.path("old"));
-    fs::create_dir_all(host.data().parent().unwrap()).unwrap();
-    host.output(&format!("recover --from old --to {}", host.data().display()));
-    host.create("").kill();
+    recover_old(host);
     expect_rules_to_wait_for_off(&scene);
     assert_eq!(scene.status(0)["level"], 8);
 }
@@ -181,8 +187,7 @@ fn a_queue_that_is_recovered_before_its_declaration_has_off_keeps_its_rules() {
     let scene = upgraded_scene();
     let host = &scene.hosts[0];
     fs::rename(host.data(), host.path("old")).unwrap();
-    host.output(&format!("recover --from old --to {}", host.data().display()));
-    host.create("").kill();
+    recover_old(host);
     expect_rules_to_wait_for_off(&scene);
 }
 
