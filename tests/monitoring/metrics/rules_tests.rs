@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::support::{left_out, run_to_end};
+use crate::support::left_out;
 
 #[test]
 fn the_rules_find_each_trouble_and_nothing_else() {
@@ -16,9 +16,7 @@ fn the_rules_find_each_trouble_and_nothing_else() {
     }
     for (kind, file) in [("check", "beanpole.rules.yml"), ("test", "beanpole.test.yml")] {
         let file = path("packaging/prometheus").join(file);
-        let ended = run_to_end(Command::new("promtool").args([kind, "rules"]).arg(file));
-        let ended = ended.expect("promtool ends");
-        assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
+        intervals::run_promtool(kind, &file).unwrap_or_else(|said| panic!("{said}"));
     }
 }
 

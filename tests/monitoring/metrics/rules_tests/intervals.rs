@@ -1,6 +1,7 @@
 //! The alerts and the dashboard are right at scrape intervals from 5 to 60 s, and in long outages.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -205,11 +206,16 @@ pub(crate) fn promtool(evaluation_interval: &str, tests: &[Value]) {
         // JSON is YAML.
         let text = json!({"rule_files": [rules], "evaluation_interval": evaluation_interval, "tests": [test]});
         fs::write(&file, text.to_string()).expect("the file is writable");
-        // A whole day can take longer than `run_to_end` waits.
-        let mut command = Command::new("timeout");
-        command.args(["300", "promtool", "test", "rules"]).arg(file.path());
-        let ended = command.output().expect("it starts");
-        let said = [ended.stdout, ended.stderr].concat();
-        assert!(ended.status.success(), "{}: {}", test["interval"], String::from_utf8_lossy(&said));
+        let outcome = run_promtool("test", file.path());
+        outcome.unwrap_or_else(|said| panic!("{}: {said}", test["interval"]));
     }
+}
+
+/// Checks or tests rules. The error is the output. On a busy machine, this takes longer than `run_to_end` waits.
+pub(super) fn run_promtool(action: &str, file: &Path) -> Result<(), String> {
+    let mut command = Command::new("timeout");
+    command.args(["300", "promtool", action, "rules"]).arg(file);
+    let ended = command.output().expect("it starts");
+    let said = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
+    if ended.status.success() { Ok(()) } else { Err(said) }
 }
