@@ -65,19 +65,18 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::support::{Machine, PORT_OFFSETS, base_ports, run_to_end};
+    use crate::support::machine::MACHINE_OFFSETS;
+    use crate::support::{Machine, base_ports, run_to_end};
 
     /// Makes a second process of the test below check what the first one holds.
     const HELD_PORT: &str = "EXCLUSION_TEST_PORT";
 
     #[test]
-    fn one_process_finds_ports_for_2800_machines() {
-        let mut taken = HashSet::new();
-        let ports = |base: u16| PORT_OFFSETS.map(|offset| base + offset);
-        for machine in 0..2800 {
-            let free = base_ports().map(ports).find(|it| it.iter().all(|it| !taken.contains(it)));
-            taken.extend(free.unwrap_or_else(|| panic!("machine {machine} has no ports")));
-        }
+    fn there_are_ports_for_1800_machines_and_no_two_share_one() {
+        let ports = base_ports().flat_map(|base| MACHINE_OFFSETS.map(|offset| base + offset));
+        let machines = base_ports().count();
+        assert!(machines >= 1800, "{machines}");
+        assert_eq!(ports.collect::<HashSet<_>>().len(), machines * MACHINE_OFFSETS.len());
     }
 
     #[test]
@@ -91,7 +90,7 @@ mod tests {
         let (_lock, machine) = (lock("sample"), Machine::new());
         let mut second = Command::new(std::env::current_exe().unwrap());
         second.arg("another_process_gets_neither");
-        second.env(HELD_PORT, (machine.port + PORT_OFFSETS[0]).to_string());
+        second.env(HELD_PORT, machine.port.to_string());
         let ended = run_to_end(&mut second).unwrap();
         assert!(ended.code == Some(0) && ended.stdout.contains("1 passed"), "{ended:?}");
     }

@@ -26,15 +26,21 @@ pub(crate) const JOINED: &str = "This host is member ";
 /// Names the member of a [`Machine`], and not one that is installed on this host.
 pub(crate) const MEMBER: &str = "-b beanpole/member";
 
-/// These are below the ports of outgoing connections and of `beanpole demo`, which could take one before the member does.
-const BASE_PORTS: Range<u16> = 11_400..19_900;
+/// The ports of a machine. Tests give the base port itself to single servers and agents.
+pub(super) const MACHINE_OFFSETS: [u16; 4] = [0, PORT_OFFSETS[0], PORT_OFFSETS[1], PORT_OFFSETS[2]];
+
+/// These avoid the ports of outgoing connections and of `beanpole demo`, which could take one before the member does.
+const BASE_PORTS: [Range<u16>; 2] = [11_400..19_900, 61_000..65_400];
+
+/// The smallest number modulo which all [`MACHINE_OFFSETS`] differ, so that no two candidates share a port.
+const BASE_PORT_STEP: usize = 7;
 
 /// Every candidate for a base port, starting at a random one.
 ///
-/// A process keeps the ports of all its machines until it ends, and `cargo test` makes well over a thousand in one. The
-/// three offsets differ modulo 3, so every third base port leaves no port unused, and gives none to two machines.
+/// A process keeps the ports of all its machines until it ends, and `cargo test --workspace` makes over a thousand in one.
 pub(crate) fn base_ports() -> impl Iterator<Item = u16> {
-    let mut candidates = Vec::from_iter(BASE_PORTS.step_by(PORT_OFFSETS.len()));
+    let mut candidates =
+        Vec::from_iter(BASE_PORTS.into_iter().flat_map(|it| it.step_by(BASE_PORT_STEP)));
     let first = random::number() % candidates.len() as u64;
     candidates.rotate_left(first as usize);
     candidates.into_iter()
@@ -52,7 +58,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new() -> Self {
-        let port = base_ports().find(|base| take_ports(&PORT_OFFSETS.map(|it| base + it)));
+        let port = base_ports().find(|base| take_ports(&MACHINE_OFFSETS.map(|it| base + it)));
         Self {
             home: tempfile::tempdir().expect("a temporary directory can be made"),
             wrapper: Vec::new(),

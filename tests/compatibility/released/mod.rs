@@ -31,7 +31,9 @@ use tempfile::TempDir;
 use self::answers::{Answers, SKIPPED_IDS};
 pub(crate) use self::level_tests::rewrite_day;
 use crate::clients::conformance::converse;
-use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now, run_to_end};
+use crate::support::{
+    Host, Lock, PATIENCE, Server, ServerOptions, Target, now, one_of, run_to_end,
+};
 
 /// The level and data format of this build.
 const NEWEST: u32 = 8;
@@ -42,7 +44,7 @@ const TIME_SHARES: u32 = 7;
 const MEMBER_ADDRESSES: [&str; 3] = ["127.0.111.1:11400", "127.0.111.2:11400", "127.0.111.3:11400"];
 /// A test that listens here may use those addresses.
 const TURN_ADDRESS: &str = "127.0.111.100:11400";
-/// Several tests may be ahead of one that waits for its turn, each with a cluster for every format.
+/// Tests of another run may be ahead of one that waits for its turn, each with a cluster for every format.
 const TURN_TIMEOUT: Duration = PATIENCE.saturating_mul(10);
 /// The size of a log segment, bytes. It is small, because filling new segments with zeros keeps the disk busy.
 const SEGMENT_SIZE: &str = "1048576";
@@ -227,11 +229,13 @@ fn format_of(directory: &Path) -> u32 {
 }
 
 /// Waits until no other test, also of another run, uses the member addresses that `address` stands for.
-fn take_turn(address: &str) -> TcpListener {
+fn take_turn(address: &str) -> (TcpListener, Lock) {
+    // The tests of this run wait without a limit, because a busy machine makes each of their turns longer.
+    let lock = one_of(address, 1);
     let deadline = now() + TURN_TIMEOUT;
     loop {
         match TcpListener::bind(address) {
-            Ok(turn) => return turn,
+            Ok(turn) => return (turn, lock),
             Err(error) => assert!(now() < deadline, "{address}: {error}"),
         }
         thread::sleep(POLL_INTERVAL);
