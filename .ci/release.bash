@@ -89,10 +89,11 @@ check_planted() {
     PLANTED_PROGRAM=$PWD/target/planted/release/beanpole labelled_tests planted
 }
 
-# Runs `cargo test` so many times with these further arguments, while other processes keep two cores busy.
+# Runs `cargo test` so many times, each for at most so many seconds, while other processes keep two cores busy. Further
+# arguments go to cargo.
 test_while_busy() {
     local round started
-    cargo test "${@:2}" --no-run
+    cargo test "${@:3}" --no-run
     trap 'kill $(jobs -p)' EXIT
     taskset --cpu-list --pid 0,1 $BASHPID
     for ((round = 0; round < BUSY_LOOPS; round++)); do
@@ -100,17 +101,17 @@ test_while_busy() {
     done
     for ((round = 1; round <= $1; round++)); do
         started=$SECONDS
-        timeout 7200 cargo test "${@:2}"
+        timeout "$2" cargo test "${@:3}"
         echo "passed: round $round, $((SECONDS - started)) s"
     done
 }
 
 check_busy-quick() {
-    test_while_busy "$BUSY_QUICK_ROUNDS"
+    test_while_busy "$BUSY_QUICK_ROUNDS" 1800
 }
 
 check_busy-gate() {
-    test_while_busy "$BUSY_GATE_ROUNDS" --workspace --no-fail-fast
+    test_while_busy "$BUSY_GATE_ROUNDS" 7200 --workspace --no-fail-fast
 }
 
 # The recommended setup keeps its promises under faults, with the real failover limit.
