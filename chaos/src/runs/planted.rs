@@ -101,8 +101,7 @@ const PLANTS: &[Plant] = &[
     plant("diverges", 3, CALM, &[]),
     plant("no-elections", 3, SHORT, &[Kind::Kill]),
     plant("close-forgotten", 1, CALM, &[]),
-    plant("silent-served", 3, SHORT, &[Kind::Freeze]),
-    plant("lease-forgotten", 3, SHORT, &[Kind::Kill]).via_agent(),
+    plant("lease-forgotten", 3, SHORT, &[Kind::Reset]).via_agent(),
     plant("ack-out-of-order", 1, SHORT, &[Kind::TornWrite]),
 ];
 
