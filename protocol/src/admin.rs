@@ -478,6 +478,9 @@ pub struct NewestCheckpoint {
     /// The cluster's keys, if `beanpole cluster create` has made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<SealedKeys>,
+    /// Whether the tube rules have `off` values from an upgrade that no declaration has had yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_old_rules: bool,
 }
 
 /// Does what an operator asks.

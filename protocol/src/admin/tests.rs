@@ -148,6 +148,7 @@ fn replies_are_those_that_releases_send() {
                 is_confirmed: true,
                 now_nanos: 5,
                 applied_nanos: 4,
+                has_old_rules: false,
             })
         },
         "refusals": Reply::Refusals { .. } => {

@@ -192,6 +192,19 @@ fn a_queue_that_is_recovered_before_its_declaration_has_off_keeps_its_rules() {
 }
 
 #[test]
+fn a_queue_that_is_restored_before_its_declaration_has_off_keeps_its_rules() {
+    let scene = upgraded_scene();
+    let host = &scene.hosts[0];
+    let mut server = host.serve("-b beanpole/member", "ready, listening");
+    scene.command(0, "backup --to saved");
+    server.kill();
+    fs::remove_dir_all(host.data()).unwrap();
+    host.output(&format!("restore --from saved -b {}", host.data().display()));
+    host.create("").kill();
+    expect_rules_to_wait_for_off(&scene);
+}
+
+#[test]
 fn members_that_have_joined_since_the_rise_keep_the_rules_without_the_upgraded_one() {
     let scene = upgraded_scene();
     scene.declare(3, RULES_WITHOUT_OFF);

@@ -41,11 +41,20 @@ pub(crate) async fn update_mark(
     }
 }
 
-/// The error has the lines that the declaration lacks.
-pub(crate) fn check(
+/// Like [`check`], but passes if the member has no mark.
+pub(crate) fn check_if_marked(
+    member: &dyn Member,
     declaration: &Declaration,
     stored: &BTreeMap<String, Values>,
 ) -> Result<(), String> {
+    match member.has_old_rules() {
+        true => check(declaration, stored),
+        false => Ok(()),
+    }
+}
+
+/// The error has the lines that the declaration lacks.
+fn check(declaration: &Declaration, stored: &BTreeMap<String, Values>) -> Result<(), String> {
     let lacking = lacking_exemptions(declaration, stored);
     if lacking.is_empty() {
         return Ok(());

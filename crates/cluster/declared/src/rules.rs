@@ -49,10 +49,7 @@ impl Peers {
     ///
     /// The lines that the declaration lacks.
     pub fn check_exemptions(&self, member: &dyn Member) -> Result<(), String> {
-        match member.has_old_rules() {
-            true => exemptions::check(&self.declaration(), &by_pattern(member.local_rules())),
-            false => Ok(()),
-        }
+        exemptions::check_if_marked(member, &self.declaration(), &by_pattern(member.local_rules()))
     }
 }
 
@@ -70,9 +67,7 @@ pub(crate) async fn follow(
     }
     let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
     let present = by_pattern(rules);
-    if leader.has_old_rules() {
-        exemptions::check(declaration, &present)?;
-    }
+    exemptions::check_if_marked(leader, declaration, &present)?;
     let (mut pending, mut outcome) = (declaration.invalid_patterns.clone(), Ok(()));
     for (pattern, declared) in in_order(&declaration.tubes) {
         let old = present.get(pattern.as_str()).cloned().unwrap_or_default();

@@ -61,6 +61,7 @@ pub(super) fn make(
         now_nanos: checkpoint.now_nanos,
         now_at_ms,
         keys: checkpoint.keys,
+        has_old_rules: checkpoint.has_old_rules,
     };
     match files {
         Files::Local(files) => files.into_iter().try_for_each(|file| target.add_file(&file))?,

@@ -35,6 +35,9 @@ pub(super) struct BackupNote {
     /// The cluster's keys, if `cluster create` has made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keys: Option<SealedKeys>,
+    /// See [`Identity::has_old_rules`](beanpole_wal::identity::Identity::has_old_rules).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_old_rules: bool,
 }
 
 impl BackupNote {

@@ -85,8 +85,11 @@ impl Restoration {
     /// [`BackupError`]. The directory is as before.
     pub fn finish(self, kept: Kept, replaced: Option<&Path>) -> Result<Restored, BackupError> {
         let _lock = self.target.lock();
-        let Self { source, target } = self;
+        let Self { source, mut target } = self;
         let Source { note, reader, .. } = &source;
+        if note.has_old_rules {
+            target.mark_old_rules();
+        }
         let mut backup = reader.check()?;
         reader.leave_out_lost(&mut backup)?;
         // Delays go on by the wall clock, as while a server is stopped.

@@ -40,7 +40,7 @@ impl Cluster {
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
             Request::Setup(SetupRequest::FinishUpgrade) => {
-                match self.require_floor().and(self.require_members(Level::NEWEST).await) {
+                match self.require_floor().and(self.require_newest_members().await) {
                     Ok(()) => self.ask_leader_patiently(&request, true).await,
                     Err(refusal) => Err(refusal),
                 }

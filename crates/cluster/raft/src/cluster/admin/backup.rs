@@ -61,6 +61,7 @@ impl Cluster {
             now_nanos: self.clock.now().0,
             applied_nanos: self.store.state.lock().queue.now().0,
             keys: None,
+            has_old_rules: self.store.has_old_rules(),
         }))
     }
 

@@ -313,14 +313,15 @@ impl Cluster {
         Err(Refusal::LevelTooLow { needed: needed.0, way_on })
     }
 
-    /// On a follower, refuses a request that needs level `needed` while any member runs an older
+    /// On a follower, refuses a request for the newest level while any member runs an older
     /// version. That member may be or become the leader, and would not understand the forwarded
     /// request.
     ///
     /// # Errors
     ///
     /// [`Refusal::LevelTooLow`], which names those members.
-    pub(in crate::cluster) async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
+    pub(in crate::cluster) async fn require_newest_members(&self) -> Result<(), Refusal> {
+        let needed = Level::NEWEST;
         if self.leads() || self.level_of_new_entries() >= needed {
             return Ok(());
         }
