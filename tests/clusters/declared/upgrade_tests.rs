@@ -195,10 +195,11 @@ fn a_queue_that_is_recovered_before_its_declaration_has_off_keeps_its_rules() {
 fn a_queue_that_is_restored_before_its_declaration_has_off_keeps_its_rules() {
     let scene = upgraded_scene();
     let host = &scene.hosts[0];
-    let mut server = host.serve("-b beanpole/member", "ready, listening");
+    scene.declare(1, RULES_WITHOUT_OFF);
+    scene.start(0);
+    scene.until_voting(1);
     scene.command(0, "backup --to saved");
-    server.kill();
-    fs::remove_dir_all(host.data()).unwrap();
+    scene.wipe(0);
     host.output(&format!("restore --from saved -b {}", host.data().display()));
     host.create("").kill();
     expect_rules_to_wait_for_off(&scene);
