@@ -54,7 +54,8 @@ fn the_few_buried_jobs_of_a_burst_do_not_keep_its_space() {
         let files = std::fs::read_dir(host.path("data").join(folder)).unwrap().flatten();
         files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20
     };
-    let is_back = || mib("runs") < 40 && mib("wal") + mib("checkpoints") < 200;
+    // The buried jobs have 14 MiB. They may keep up to 64 MiB of dead bodies, depending on when the server last looked.
+    let is_back = || mib("runs") < 14 + 64 + 2 && mib("wal") + mib("checkpoints") < 200;
     wait_until("most of the space is back", Duration::from_secs(60), is_back);
     client.expect("kick 1000", "KICKED 240");
     client.expect_prefix("reserve", "RESERVED 25 60000\r\nxxx");
