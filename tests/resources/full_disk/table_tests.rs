@@ -83,13 +83,14 @@ const SEGMENTS: Work =
 /// ZFS needs free space even to overwrite a file, so an endless filler can block the queue. A full `zfs-fuse` also takes seconds
 /// for a write, so there are few batches, but none so large that it takes many writes. With a large state, one fsync
 /// can take over a minute. Then it only holds that no job is lost, and that the workers finish when there is space.
-fn on_zfs(work: Work) -> Vec<Work> {
+/// In a run with three such pools, even the filler's own fsync has never returned, so only a single server gets that state.
+fn on_zfs(work: Work, members: u8) -> Vec<Work> {
     let batch = (work.jobs / 20).min(2_000_000 / work.body_bytes);
     let few = Work { batch, releases: (5, 200), kills: 2, filled_from: 96, ..work };
-    let fillers = if work.name == LARGE.name {
-        &[Filler::Brief][..]
-    } else {
-        &[Filler::Stops, Filler::Removed]
+    let fillers: &[Filler] = match (work.name == LARGE.name, members) {
+        (true, 1) => &[Filler::Brief],
+        (true, _) => &[],
+        (false, _) => &[Filler::Stops, Filler::Removed],
     };
     fillers.iter().map(|&filler| Work { filler, ..few }).collect()
 }
@@ -105,7 +106,7 @@ fn workers_finish_all_jobs_while_another_program_keeps_the_disk_full() {
     let kinds = [(SMALL, 1), (SMALL, 3), (large, 1), (large, 3)];
     let cases = kinds.into_iter().flat_map(|kind| FileSystem::ALL.map(|it| (it, kind)));
     let cases = cases.flat_map(|(file_system, (work, members))| {
-        let works = if file_system == FileSystem::Zfs { on_zfs(work) } else { vec![work] };
+        let works = if file_system == FileSystem::Zfs { on_zfs(work, members) } else { vec![work] };
         works.into_iter().map(move |work| (file_system, (work, members)))
     });
     let cases = cases.chain([RELEASES, SEGMENTS].map(|work| (FileSystem::Ext4, (work, 1))));
