@@ -22,6 +22,7 @@ use beanpole_system::disk::remove_if_there;
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_wal::background::BackgroundHandle;
 use beanpole_wal::error::{Context, Fault, Part, StorageError};
+use beanpole_wal::flipped_bit::Sums;
 
 /// The most run files that are open at once.
 pub const OPEN_FILES_MAX: usize = 256;
@@ -49,6 +50,8 @@ pub struct RunOptions {
     pub member: u64,
     /// A random number for this process. It makes the names of its files unique.
     pub life: u64,
+    /// Whether new files get sums.
+    pub sums: Sums,
     /// The background writer.
     pub background: BackgroundHandle,
     /// The most memory for the cache of pages and records, bytes.
@@ -64,6 +67,7 @@ pub(super) struct Files {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) cluster: u128,
+    pub(super) sums: Sums,
     /// Received files that do not have their final names yet.
     pub(super) arriving: Mutex<BTreeSet<RunUid>>,
     pub(super) removals: Removals,
@@ -138,6 +142,7 @@ impl Files {
             disk: options.disk.clone(),
             dir: options.dir.clone(),
             cluster: options.cluster,
+            sums: options.sums.clone(),
             arriving: Mutex::default(),
             removals: Removals::default(),
             page_reads: AtomicU64::new(0),

@@ -5,22 +5,23 @@
 //!
 //! head                  block or page          footer
 //!  0 magic      8        0 magic      4          0 magic       8    72 file crc       4
-//!  8 crc        4        4 crc        4          8 crc         4    76 zero           4
+//!  8 crc        4        4 crc        4          8 crc         4    76 summary sum    4
 //! 12 version    4        8 number     4         12 version     4    80 end of bodies  8
 //! 16 cluster   16       12 count      4         16 cluster    16    88 bodies         8
 //! 32 uid       16       16 length     4         32 uid        16    96 index pages at 8
-//! 48 zero      16       20 zero       4         48 records     4   104 id pages at    8
-//!                       24 payload              52 blocks      4   112 summary at     8
+//! 48 zero      12       20 sum        4         48 records     4   104 id pages at    8
+//! 60 sum        4       24 payload              52 blocks      4   112 summary at     8
 //!                                               56 index pages 4   120 file length    8
 //!                                               60 id pages    4   128 last place    25
-//!                                               64 references  4   153 zero           7
-//!                                               68 summary crc 4
+//!                                               64 references  4   153 zero           3
+//!                                               68 summary crc 4   156 sum            4
 //! ```
 //!
 //! Integers are little-endian. The CRC of a block or page also covers its offset and the uid of the
 //! file, which it does not contain, so that it is invalid anywhere else. *Number* is the ordinal of
 //! the first record in a block, or the number of a page. *File crc* is the CRC of all bytes before
-//! the footer. A place is tube 8, order 8, id 8, kind 1.
+//! the footer. A place is tube 8, order 8, id 8, kind 1. The *sums* confirm [corrections](beanpole_wal::flipped_bit), and
+//! are 0 in files from before format 8.
 
 use super::{Group, Place, RunUid};
 use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
@@ -72,6 +73,8 @@ pub(super) struct Footer {
     pub(super) references: u32,
     pub(super) summary_crc: u32,
     pub(super) file_crc: u32,
+    /// It is 0 if the footer has no sum either.
+    pub(super) summary_sum: u32,
     pub(super) bodies_end: u64,
     pub(super) bodies: u64,
     pub(super) index_at: u64,
@@ -119,12 +122,12 @@ pub(super) fn uid_of(file_name: &str) -> Option<RunUid> {
     (name(uid) == file_name).then_some(uid)
 }
 
-pub(super) fn encode_head(cluster: u128, uid: RunUid) -> [u8; HEAD_BYTES] {
+pub(super) fn encode_head(cluster: u128, uid: RunUid, has_sum: bool) -> [u8; HEAD_BYTES] {
     let mut bytes = [0; HEAD_BYTES];
     bytes[12..16].copy_from_slice(&VERSION.to_le_bytes());
     bytes[16..32].copy_from_slice(&cluster.to_le_bytes());
     bytes[32..48].copy_from_slice(&uid.0.to_le_bytes());
-    head::seal(bytes, HEAD_MAGIC)
+    head::seal_with(bytes, HEAD_MAGIC, has_sum)
 }
 
 /// Whether these bytes are a valid head of the run `uid`.
@@ -213,7 +216,7 @@ impl Footer {
             self.references,
             self.summary_crc,
             self.file_crc,
-            0,
+            self.summary_sum,
         ];
         small.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
         let large = [
@@ -227,7 +230,8 @@ impl Footer {
         large.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
         put_place(&mut bytes, &self.last);
         bytes.resize(FOOTER_BYTES, 0);
-        head::seal(bytes.try_into().expect("it was given that length"), FOOTER_MAGIC)
+        let bytes = bytes.try_into().expect("it was given that length");
+        head::seal_with(bytes, FOOTER_MAGIC, self.summary_sum != 0)
     }
 
     /// Decodes a footer, and checks that its offsets and counts are consistent. The caller must check
@@ -247,6 +251,7 @@ impl Footer {
             references: u32_at(bytes, 64),
             summary_crc: u32_at(bytes, 68),
             file_crc: u32_at(bytes, 72),
+            summary_sum: u32_at(bytes, 76),
             bodies_end: u64_at(bytes, 80),
             bodies: u64_at(bytes, 88),
             index_at: u64_at(bytes, 96),

@@ -82,7 +82,7 @@ impl IdSorter {
         let start = self.chunks * CHUNK_PAGES;
         for (position, entries) in self.entries.chunks(ID_ENTRIES_MAX).enumerate() {
             let at = (self.uid, page_at(start + position));
-            bytes.extend_from_slice(&pages::id_page(at, 0, entries));
+            bytes.extend_from_slice(&pages::id_page(at, 0, entries, false));
         }
         let path = self.path();
         let spool = DraftFile::get_or_create(&mut self.spool, &self.files.disk, &path);

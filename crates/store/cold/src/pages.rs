@@ -8,8 +8,10 @@ use crc32fast::Hasher;
 use super::format::{PAGE_BYTES, PLACE_BYTES, place_at, put_place};
 use super::{FACTS_BYTES_MAX, Group, Place, RunUid};
 use beanpole_system::bytes_at::{u32_at, u64_at};
+use beanpole_wal::flipped_bit::Fields;
 
 pub(super) const FRAME_BYTES: usize = 24;
+const FIELDS: Fields = Fields { crc_at: 4, sum_at: 20 };
 
 /// A block ends once it has so many bytes.
 pub(super) const BLOCK_BYTES: usize = 16 << 10;
@@ -82,6 +84,7 @@ pub(super) fn seal_page(
     (uid, offset): (RunUid, u64),
     mut page: Vec<u8>,
     (number, count): (u32, usize),
+    has_sum: bool,
 ) -> Vec<u8> {
     let small = |value: usize| u32::try_from(value).expect("blocks and pages are small");
     let (count, length) = (small(count), small(page.len() - FRAME_BYTES));
@@ -92,6 +95,9 @@ pub(super) fn seal_page(
     page[8..12].copy_from_slice(&number.to_le_bytes());
     page[12..16].copy_from_slice(&count.to_le_bytes());
     page[16..20].copy_from_slice(&length.to_le_bytes());
+    if has_sum {
+        FIELDS.write_sum(&mut page);
+    }
     let crc = page_crc(uid, offset, &page);
     page[4..8].copy_from_slice(&crc.to_le_bytes());
     page
@@ -111,7 +117,12 @@ pub(super) fn open_page(
     (u32_at(page, 4) == page_crc(uid, offset, page)).then_some((number, count as usize, payload))
 }
 
-pub(super) fn page_crc(uid: RunUid, offset: u64, page: &[u8]) -> u32 {
+/// Corrects a flipped bit in a block or page. Returns whether it has changed one.
+pub(super) fn correct_page((uid, offset): (RunUid, u64), page: &mut [u8]) -> bool {
+    page.len() >= FRAME_BYTES && FIELDS.correct(page, page_crc(uid, offset, page))
+}
+
+fn page_crc(uid: RunUid, offset: u64, page: &[u8]) -> u32 {
     let mut hasher = Hasher::new();
     hasher.update(&uid.0.to_le_bytes());
     hasher.update(&offset.to_le_bytes());
@@ -151,7 +162,12 @@ fn facts_at(bytes: &[u8], start: usize) -> Option<Range<usize>> {
 }
 
 /// Encodes an index page.
-pub(super) fn index_page(at: (RunUid, u64), number: u32, entries: &[BlockEntry]) -> Vec<u8> {
+pub(super) fn index_page(
+    at: (RunUid, u64),
+    number: u32,
+    entries: &[BlockEntry],
+    has_sum: bool,
+) -> Vec<u8> {
     let mut page = vec![0; FRAME_BYTES];
     for entry in entries {
         put_place(&mut page, &entry.place);
@@ -159,18 +175,23 @@ pub(super) fn index_page(at: (RunUid, u64), number: u32, entries: &[BlockEntry])
         page.extend_from_slice(&entry.first.to_le_bytes());
         page.extend_from_slice(&entry.length.to_le_bytes());
     }
-    seal_page(PageKind::Index, at, page, (number, entries.len()))
+    seal_page(PageKind::Index, at, page, (number, entries.len()), has_sum)
 }
 
 /// Encodes a page of ids with the ordinals of their records.
-pub(super) fn id_page(at: (RunUid, u64), number: u32, entries: &[(u64, u32)]) -> Vec<u8> {
+pub(super) fn id_page(
+    at: (RunUid, u64),
+    number: u32,
+    entries: &[(u64, u32)],
+    has_sum: bool,
+) -> Vec<u8> {
     let mut page = Vec::with_capacity(PAGE_BYTES);
     page.resize(FRAME_BYTES, 0);
     for (id, ordinal) in entries {
         page.extend_from_slice(&id.to_le_bytes());
         page.extend_from_slice(&ordinal.to_le_bytes());
     }
-    seal_page(PageKind::Ids, at, page, (number, entries.len()))
+    seal_page(PageKind::Ids, at, page, (number, entries.len()), has_sum)
 }
 
 pub(super) fn decode_index_page(at: (RunUid, u64), page: &[u8]) -> Option<(u32, Vec<BlockEntry>)> {

@@ -10,7 +10,7 @@ use super::excerpts::Advance;
 use super::files::{Files, Page};
 use super::format::{self, FOOTER_BYTES, Footer, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
 use super::mend;
-use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry, BlockRecord, PageKind};
+use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry, BlockRecord};
 use super::{BodyPointer, Place, RunUid, Stored};
 use beanpole_wal::background::PIECE_BYTES_MAX;
 use beanpole_wal::error::{Context, Fault, Part, StorageError};
@@ -257,7 +257,7 @@ impl RunFile {
         }
         let at = (self.uid(), entry.offset);
         let decode = |bytes| Block::decode(at, bytes);
-        let block = self.read_page(PageKind::Records, at, entry.length as usize, decode)?;
+        let block = self.read_page(at, entry.length as usize, decode)?;
         block.filter(|block| block.first == entry.first).ok_or_else(damaged)
     }
 
@@ -300,7 +300,7 @@ impl RunFile {
             return Ok(page);
         }
         let decode = |bytes: Vec<u8>| pages::decode_index_page(key, &bytes);
-        let page = self.read_page(PageKind::Index, key, PAGE_BYTES, decode)?;
+        let page = self.read_page(key, PAGE_BYTES, decode)?;
         let page = page.filter(|(found, _)| *found as usize == number);
         let (_, entries) =
             page.ok_or_else(|| self.damaged(offset, "invalid position index page"))?;
@@ -316,7 +316,7 @@ impl RunFile {
             return Ok(page);
         }
         let decode = |bytes: Vec<u8>| pages::decode_id_page(key, &bytes);
-        let page = self.read_page(PageKind::Ids, key, PAGE_BYTES, decode)?;
+        let page = self.read_page(key, PAGE_BYTES, decode)?;
         let page = page.filter(|(found, _)| *found as usize == number);
         let (_, entries) = page.ok_or_else(|| self.damaged(offset, "invalid id index page"))?;
         let page = Arc::new(entries);
@@ -327,7 +327,6 @@ impl RunFile {
     /// Reads a block or page; `None` if it is damaged beyond a correction. An intact one is hashed only once.
     fn read_page<T>(
         &self,
-        kind: PageKind,
         (uid, offset): (RunUid, u64),
         length: usize,
         decode: impl Fn(Vec<u8>) -> Option<T>,
@@ -336,7 +335,7 @@ impl RunFile {
             return Ok(Some(page));
         }
         let mut bytes = self.files.read(uid, offset, length)?;
-        mend::correct_page(kind, (uid, offset), &mut bytes);
+        pages::correct_page((uid, offset), &mut bytes);
         Ok(decode(bytes))
     }
 

@@ -17,6 +17,7 @@ use super::{BodyPointer, Place, RunUid, Stored};
 use beanpole_system::draft::DraftFile;
 use beanpole_wal::background::PIECE_BYTES_MAX;
 use beanpole_wal::error::{Context, Part, StorageError};
+use beanpole_wal::flipped_bit;
 
 /// Provides the contents of a run.
 pub(super) trait Source: Send {
@@ -42,6 +43,7 @@ const STEP_ITEMS_MAX: usize = 1 << 15;
 pub(super) struct RunWriter<S> {
     files: Arc<Files>,
     uid: RunUid,
+    has_sums: bool,
     source: S,
     phase: Phase,
     draft: Option<DraftFile>,
@@ -92,11 +94,13 @@ struct RecordArea {
 
 impl<S: Source> RunWriter<S> {
     pub(super) fn new(files: Arc<Files>, uid: RunUid, source: S) -> Self {
-        let head = format::encode_head(files.cluster, uid);
+        let has_sums = files.sums.are_allowed();
+        let head = format::encode_head(files.cluster, uid, has_sums);
         Self {
             ids: IdSorter::new(files.clone(), uid),
             files,
             uid,
+            has_sums,
             source,
             phase: Phase::Bodies,
             draft: None,
@@ -190,7 +194,7 @@ impl<S: Source> RunWriter<S> {
 
     fn end_block(&mut self) {
         let position = self.position();
-        if let Some(block) = self.records.end_block(self.uid, position) {
+        if let Some(block) = self.records.end_block((self.uid, position), self.has_sums) {
             self.buffer.extend_from_slice(&block);
         }
     }
@@ -200,7 +204,7 @@ impl<S: Source> RunWriter<S> {
         self.index_at = self.position();
         for (number, entries) in (0..).zip(self.records.entries.chunks(INDEX_ENTRIES_MAX)) {
             let at = (self.uid, self.position());
-            self.buffer.extend_from_slice(&pages::index_page(at, number, entries));
+            self.buffer.extend_from_slice(&pages::index_page(at, number, entries, self.has_sums));
         }
         self.ids_at = self.position();
         self.phase = Phase::Ids;
@@ -214,7 +218,7 @@ impl<S: Source> RunWriter<S> {
             return Err(self.files.damaged(self.uid, self.position(), "duplicate job id"));
         }
         let number = u32::try_from(self.id_ranges.len()).expect("fewer pages than records");
-        let page = pages::id_page((self.uid, self.position()), number, entries);
+        let page = pages::id_page((self.uid, self.position()), number, entries, self.has_sums);
         self.buffer.extend_from_slice(&page);
         self.id_ranges.push((first, last));
         Ok(())
@@ -246,6 +250,7 @@ impl<S: Source> RunWriter<S> {
             references: number(summary.references.len()),
             summary_crc: crc32fast::hash(&bytes),
             file_crc: whole.finalize(),
+            summary_sum: if self.has_sums { flipped_bit::sum(&bytes) } else { 0 },
             bodies_end: self.bodies_end,
             bodies: self.bodies,
             index_at: self.index_at,
@@ -314,12 +319,17 @@ impl RecordArea {
     }
 
     /// Ends the current block, if there is one. It will be at `offset` in the file.
-    fn end_block(&mut self, uid: RunUid, offset: u64) -> Option<Vec<u8>> {
+    fn end_block(&mut self, (uid, offset): (RunUid, u64), has_sum: bool) -> Option<Vec<u8>> {
         let place = self.block_place.take()?;
         let count = std::mem::take(&mut self.block_records);
         let (first, block) = (self.count - count, std::mem::take(&mut self.block));
-        let block =
-            pages::seal_page(PageKind::Records, (uid, offset), block, (first, count as usize));
+        let block = pages::seal_page(
+            PageKind::Records,
+            (uid, offset),
+            block,
+            (first, count as usize),
+            has_sum,
+        );
         let length = u32::try_from(block.len()).expect("a block is small");
         self.entries.push(BlockEntry { place, offset, first, length });
         Some(block)

@@ -482,6 +482,7 @@ impl Opening {
             cluster: owner.cluster,
             member: owner.member,
             life: beanpole_system::random::number(),
+            sums: self.directory.lock().sums(),
             background: background.handle(),
             cache_bytes_max: part(RUN_CACHE_PART, RUN_CACHE_BYTES_MAX),
             cursor_bytes_max: part(RUN_CURSOR_PART, RUN_CURSOR_BYTES_MAX),
@@ -527,6 +528,7 @@ impl Opening {
                 segment_bytes_max: self.segment_size_max,
                 may_create: !identity.is_complete,
                 lock: Some(directory.lock()),
+                sums: directory.sums(),
                 ..defaults
             }
         };

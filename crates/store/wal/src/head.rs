@@ -2,9 +2,19 @@
 
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at};
 
+use crate::flipped_bit::Fields;
+
 /// Completes a header whose other fields are written.
-pub fn seal<const N: usize>(mut head: [u8; N], magic: u64) -> [u8; N] {
+pub fn seal<const N: usize>(head: [u8; N], magic: u64) -> [u8; N] {
+    seal_with(head, magic, false)
+}
+
+/// Like [`seal`]. If it `has_sum`, its last four bytes become the sum that confirms a [correction](crate::flipped_bit).
+pub fn seal_with<const N: usize>(mut head: [u8; N], magic: u64, has_sum: bool) -> [u8; N] {
     head[0..8].copy_from_slice(&magic.to_le_bytes());
+    if has_sum {
+        Fields::of_head(N).write_sum(&mut head);
+    }
     let crc = head_crc(&head);
     head[8..12].copy_from_slice(&crc.to_le_bytes());
     head

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //!  0 magic  8     16 cluster 16     40 incarnation  8     52 has old rules 4
-//!  8 crc    4     32 member   8     48 is complete  4     56 zero          8
-//! 12 format 4                                             64 unused or absent, up to 4,096
+//!  8 crc    4     32 member   8     48 is complete  4     56 zero          4
+//! 12 format 4                                             60 sum           4, then unused or absent, up to 4,096
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -20,7 +20,7 @@ use nix::unistd::{AccessFlags, faccessat};
 
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
-use crate::flipped_bit;
+use crate::flipped_bit::{self, Sums};
 use crate::head;
 use crate::lock::{self, Held, Whereabouts};
 use crate::privacy;
@@ -45,6 +45,9 @@ const FORMAT_FIRST: u32 = 1;
 /// because they cannot read all records in it.
 pub const FORMAT_NEWEST: u32 = 8;
 
+/// The first format whose blocks have [`Sums`].
+const FORMAT_WITH_SUMS: u32 = 8;
+
 const FILE_BYTES: usize = 64;
 
 /// The other parts of a data directory. If one of them is there, the identity must be there too.
@@ -56,6 +59,7 @@ pub struct DataDirectory {
     path: PathBuf,
     identity: Identity,
     lock: Arc<Held>,
+    sums: Sums,
 }
 
 /// The contents of the identity file.
@@ -124,7 +128,14 @@ impl DataDirectory {
         if let Some(real) = disk.machine_path(path) {
             privacy::tighten(&real);
         }
-        Ok(Self { disk, path: path.to_path_buf(), identity, lock })
+        let opened = Self { disk, path: path.to_path_buf(), identity, lock, sums: Sums::default() };
+        opened.follow_format();
+        Ok(opened)
+    }
+
+    /// Whether its files may have sums, now and after [`Self::raise_format`].
+    pub fn sums(&self) -> Sums {
+        self.sums.clone()
     }
 
     /// The owner, the incarnation and the format.
@@ -271,8 +282,15 @@ impl DataDirectory {
         if identity != self.identity {
             write(&*self.disk, &self.path, &identity)?;
             self.identity = identity;
+            self.follow_format();
         }
         Ok(())
+    }
+
+    fn follow_format(&self) {
+        if self.identity.format >= FORMAT_WITH_SUMS {
+            self.sums.allow();
+        }
     }
 }
 
@@ -401,7 +419,7 @@ fn encode(identity: &Identity) -> [u8; FILE_BYTES] {
     bytes[40..48].copy_from_slice(&identity.incarnation.to_le_bytes());
     bytes[48..52].copy_from_slice(&u32::from(identity.is_complete).to_le_bytes());
     bytes[52..56].copy_from_slice(&u32::from(identity.has_old_rules).to_le_bytes());
-    head::seal(bytes, MAGIC)
+    head::seal_with(bytes, MAGIC, identity.format >= FORMAT_WITH_SUMS)
 }
 
 fn decode(bytes: &[u8; FILE_BYTES]) -> Option<Identity> {
@@ -544,6 +562,7 @@ mod tests {
     #[test]
     fn one_flipped_bit_is_corrected_and_two_bits_or_a_cut_are_refused() {
         let disk = SimDisk::new();
+        open(&disk, false).unwrap().raise_format(FORMAT_WITH_SUMS).unwrap();
         let whole = open(&disk, false).unwrap().identity();
         let file = Path::new("/data/identity");
         let flip = |bit: usize| disk.edit(file, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));

@@ -43,6 +43,7 @@ fn an_identity_is_what_releases_wrote() {
             ("before its first life", identity(0, false)),
             ("in its third life", identity(3, true)),
             ("at level 2", of_level_2),
+            ("with a sum", Identity { format: 8, ..of_level_2 }),
         ],
         |identity| {
             let disk = SimDisk::new();

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub mod bit_damage;
 pub mod golden;
 pub mod random;
 pub mod sim;

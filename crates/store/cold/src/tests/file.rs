@@ -17,9 +17,20 @@ use beanpole_wal::error::{Fault, StorageError};
 pub(super) const UID: RunUid = RunUid(0xAB);
 
 pub(super) fn write(disk: &SimDisk, records: Vec<Record>) -> Result<Arc<RunFile>, StorageError> {
+    write_with(disk, records, true)
+}
+
+pub(super) fn write_with(
+    disk: &SimDisk,
+    records: Vec<Record>,
+    has_sums: bool,
+) -> Result<Arc<RunFile>, StorageError> {
     disk.create_dir(Path::new(DIR)).unwrap();
     let background = background();
     let files = Arc::new(Files::new(&options(disk, &background).0));
+    if has_sums {
+        files.sums.allow();
+    }
     let sealed = Arc::new(Sealed::new(UID, records));
     let mut writer = RunWriter::new(files, UID, SealedSource::new(sealed));
     loop {
@@ -172,7 +183,7 @@ proptest! {
         for kind in [PageKind::Records, PageKind::Index, PageKind::Ids] {
             let mut page = vec![0; FRAME_BYTES];
             page.extend_from_slice(&payload);
-            let page = pages::seal_page(kind, at, page, (7, count as usize));
+            let page = pages::seal_page(kind, at, page, (7, count as usize), true);
             prop_assert!(pages::open_page(kind, at, &page).is_some());
             prop_assert!(pages::open_page(kind, (UID, 65), &page).is_none());
             let _ = pages::decode_index_page(at, &page);
@@ -192,6 +203,7 @@ proptest! {
             references: numbers[3] as u32,
             summary_crc: crc32fast::hash(&payload),
             file_crc: 0,
+            summary_sum: numbers[10] as u32,
             bodies_end: numbers[4],
             bodies: numbers[5],
             index_at: numbers[6],

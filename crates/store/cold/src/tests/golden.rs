@@ -14,10 +14,15 @@ fn a_run_is_the_file_that_releases_wrote() {
     let path = Path::new(DIR).join(format::name(UID));
     golden::check(
         "crates/store/cold/src/golden/run.txt",
-        &[("of three jobs", places.clone()), ("with long facts", long.clone())],
-        |places| {
+        &[
+            ("of three jobs", (places.clone(), false)),
+            ("with long facts", (long.clone(), false)),
+            ("with sums", (places.clone(), true)),
+        ],
+        |(places, has_sums)| {
             let disk = SimDisk::new();
-            file::write(&disk, places.iter().copied().map(record).collect()).unwrap();
+            file::write_with(&disk, places.iter().copied().map(record).collect(), *has_sums)
+                .unwrap();
             disk.bytes(&path).unwrap()
         },
         |bytes| {
@@ -28,7 +33,8 @@ fn a_run_is_the_file_that_releases_wrote() {
                 bytes.last_chunk().and_then(Footer::decode).expect("a footer is at its end");
             let run = file::open(&disk, (bytes.len() as u64, footer.crc()), Content::All)?;
             file::read_all(&run, if run.first() == Some(long[0]) { &long } else { &places })?;
-            (0..footer.records).map(|ordinal| run.place(ordinal)).collect::<Result<Vec<_>, _>>()
+            let read = (0..footer.records).map(|ordinal| run.place(ordinal));
+            read.collect::<Result<Vec<_>, _>>().map(|places| (places, footer.summary_sum != 0))
         },
     );
 }

@@ -42,6 +42,7 @@ fn options(disk: &SimDisk, background: &Background) -> (RunOptions, mpsc::Receiv
         cluster: CLUSTER,
         member: 7,
         life: 99,
+        sums: Default::default(),
         background: background.handle(),
         cache_bytes_max: 4 << 20,
         cursor_bytes_max: 1 << 20,

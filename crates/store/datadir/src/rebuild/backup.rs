@@ -13,6 +13,7 @@ use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::{self, CheckpointReader};
 use beanpole_wal::error::{Context, Part};
+use beanpole_wal::flipped_bit::Sums;
 
 use super::successor;
 use crate::checkpoint::restore::{Records, read_runs, verify_queue};
@@ -168,6 +169,7 @@ pub(crate) fn open_runs(
         cluster,
         member: 0,
         life: 0,
+        sums: Sums::default(),
         background: background.handle(),
         cache_bytes_max: CACHE_BYTES_MAX,
         cursor_bytes_max: 0,

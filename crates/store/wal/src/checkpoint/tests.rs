@@ -121,6 +121,33 @@ fn the_newest_two_are_kept_and_the_older_one_serves_when_the_newest_is_damaged()
 }
 
 #[test]
+#[ignore = "release: bits"]
+fn none_of_100_000_damages_of_a_checkpoint_is_accepted() {
+    use super::format::{FOOTER_BYTES, HEAD_BYTES};
+    let disk = SimDisk::new();
+    let bench = sim_bench(&disk);
+    bench.make(7, &Vec::from_iter((0..20).map(|number| record(number, 40)))).unwrap();
+    let path = bench.checkpoints.path(7);
+    let whole = disk.bytes(&path).unwrap();
+    let (block_at, footer_at) = (HEAD_BYTES + "meta of 7".len(), whole.len() - FOOTER_BYTES);
+    let parts = [
+        ("header", 0..block_at),
+        ("block", block_at..footer_at),
+        ("footer", footer_at..whole.len()),
+    ];
+    for (kind, part) in parts {
+        let chosen =
+            beanpole_testing::bit_damage::for_each(&whole, part, 100_000, |bytes, bits| {
+                disk.edit(&path, |file| file.copy_from_slice(bytes));
+                let verified =
+                    bench.checkpoints.read(CLUSTER, 7).and_then(CheckpointReader::verify);
+                assert!(verified.is_err(), "{kind}: bits {bits:?}");
+            });
+        println!("| checkpoint, {kind} | 100000 random | {chosen} chosen | all refused |");
+    }
+}
+
+#[test]
 fn no_flipped_bit_and_no_cut_is_accepted() {
     let disk = SimDisk::new();
     let bench = sim_bench(&disk);

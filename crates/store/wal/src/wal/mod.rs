@@ -106,12 +106,6 @@ impl Wal {
         }
     }
 
-    /// Gives long records a sum from now on, so that a flipped bit in them can be corrected. The directory must have
-    /// format 7.
-    pub fn allow_sums(&self) {
-        self.shared.may_sum.store(true, Ordering::Relaxed);
-    }
-
     /// While writes overlap, the time after which another can begin. Appends that follow each other
     /// more closely share a write.
     pub fn overlap_gap(&self) -> Option<Duration> {

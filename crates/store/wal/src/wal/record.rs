@@ -13,14 +13,14 @@
 //! it is left from before the segment was recycled. *Sequence* numbers all records of a log, votes
 //! and marks too. *Synced upto* is the greatest sequence that was synced when the record was
 //! encoded, and *chain* the CRC of the record before. By these two, recovery tells an incomplete
-//! write from damage. *Sum* is 0, or from format 7 a second checksum of a long payload, which confirms the correction
-//! of a [flipped bit](crate::flipped_bit).
+//! write from damage. *Sum* confirms the correction of a [flipped bit](crate::flipped_bit). Before format 8, it is 0, or a
+//! number that confirms nothing.
 
 use crc32fast::Hasher;
 
 use super::EntryId;
 use crate::Owner;
-use crate::flipped_bit::{self, SHORT_BYTES_MAX};
+use crate::flipped_bit::Fields;
 use beanpole_system::bytes_at::{u32_at, u64_at};
 
 /// The length of the header, which precedes the payload.
@@ -34,6 +34,8 @@ pub(super) const ALIGNMENT: usize = 8;
 pub(super) const NUMBER_MAX: u64 = u64::MAX / 2;
 
 const MAGIC: u32 = 0x3163_6572; // "rec1"
+
+const FIELDS: Fields = Fields { crc_at: 4, sum_at: 44 };
 
 /// The kinds of records, with their codes on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,11 +118,13 @@ impl Frame {
         record[24..32].copy_from_slice(&header.sequence.to_le_bytes());
         record[32..40].copy_from_slice(&header.synced_upto.to_le_bytes());
         record[40..44].copy_from_slice(&header.chain.to_le_bytes());
-        let sum = if header.has_sum { sum(record) } else { 0 };
-        record[44..48].copy_from_slice(&sum.to_le_bytes());
+        record[44..48].fill(0);
         record[48..56].copy_from_slice(&header.id.term.to_le_bytes());
         record[56..64].copy_from_slice(&header.id.member.to_le_bytes());
         record[64..72].copy_from_slice(&header.id.index.to_le_bytes());
+        if header.has_sum {
+            FIELDS.write_sum(record);
+        }
         let crc = self.crc(record, offset);
         record[4..8].copy_from_slice(&crc.to_le_bytes());
         crc
@@ -180,12 +184,10 @@ impl Frame {
     pub(super) fn correct(&self, record: &mut [u8], length: u32, offset: u64) -> bool {
         if length != u32_at(record, 12) {
             record[12..16].copy_from_slice(&length.to_le_bytes());
-            return self.check(record, offset).is_ok();
+            return self.check(record, offset).is_ok() && FIELDS.is_confirmed(record);
         }
         let computed = self.crc(record, offset);
-        flipped_bit::correct_framed(record, 4, computed)
-            && length == u32_at(record, 12)
-            && (record.len() <= SHORT_BYTES_MAX || u32_at(record, 44) == sum(record))
+        FIELDS.correct(record, computed) && length == u32_at(record, 12)
     }
 
     fn crc(&self, record: &[u8], offset: u64) -> u32 {
@@ -195,16 +197,6 @@ impl Frame {
         hasher.update(&record[8..]);
         hasher.finalize()
     }
-}
-
-/// The sum of a record's payload, which is never 0. It adds, so it notices other damage than a CRC, and costs far less.
-fn sum(record: &[u8]) -> u32 {
-    let (words, rest) = record[HEADER_BYTES..].as_chunks();
-    let total = words.iter().fold(0, |total, word| u128::from_le_bytes(*word).wrapping_add(total));
-    let mut hasher = Hasher::new();
-    hasher.update(&total.to_le_bytes());
-    hasher.update(rest);
-    hasher.finalize().max(1)
 }
 
 impl Kind {
@@ -266,26 +258,6 @@ mod tests {
         assert_eq!(Frame::new(OWNER, 4).check(&record, 136), Err(Invalid::Checksum));
         let elsewhere = Frame::new(OWNER, 5).claimed_bytes(&record[..HEADER_BYTES], 80);
         assert_eq!(elsewhere, Err(Invalid::Foreign));
-    }
-
-    /// The checksum is forged, because chance would need thousands of attempts.
-    #[test]
-    fn a_long_record_is_corrected_only_if_its_sum_confirms_that() {
-        let (frame, length) = (Frame::new(OWNER, 4), 5000);
-        for (has_sum, is_sector_bad) in [(true, false), (true, true), (false, false)] {
-            let mut record = vec![7; record_bytes(length as usize)];
-            frame.finish(&mut record, &Header { length, has_sum, ..sample().0 }, 128);
-            let whole = record.clone();
-            if is_sector_bad {
-                record[512..1024].fill(0);
-                let crc = frame.crc(&record, 128);
-                record[4..8].copy_from_slice(&crc.to_le_bytes());
-            }
-            record[3000] ^= 16;
-            let is_corrected = frame.correct(&mut record, length, 128);
-            assert_eq!(is_corrected, has_sum && !is_sector_bad);
-            assert!(!is_corrected || record == whole);
-        }
     }
 
     #[test]

@@ -220,6 +220,7 @@ impl Copy<'_> {
             chain: self.old.map_or(replay.tail.chain, |(old, _)| old.chain),
             last: self.old.map_or(replay.tail.last, |(old, _)| old.last),
             is_filled: spare.is_filled,
+            has_sum: shared.options.sums.are_allowed(),
         };
         let segment = Segment::new(&head, spare.bytes, spare.path.clone());
         let segment = segment.with_file(Arc::clone(&spare.file));
@@ -295,7 +296,8 @@ impl Copy<'_> {
             buffer.resize(start + record.bytes as usize, 0);
             let payload = scanner.payload(&record);
             buffer[start + HEADER_BYTES..][..payload.len()].copy_from_slice(payload);
-            let header = super::record::Header { segment: head.number, chain, ..record.header };
+            let (segment, has_sum) = (head.number, head.has_sum);
+            let header = super::record::Header { segment, chain, has_sum, ..record.header };
             chain = frame.finish(&mut buffer[start..], &header, offset);
             offset += record.bytes;
             if buffer.len() >= PIECE_BYTES_MAX || offset == end {

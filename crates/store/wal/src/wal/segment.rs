@@ -51,7 +51,7 @@ pub(super) struct OpenSegment {
 /// 12 version  4     56 previous       8     88 last term      8
 /// 16 cluster 16     64 replaces       8     96 last member    8
 /// 32 member   8     72 first sequence 8    104 last index     8
-///                                         112 is filled      4, then 12 zeros
+///                                         112 is filled      4, then 8 zeros and the sum
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
@@ -71,6 +71,7 @@ pub(super) struct Head {
     pub(super) last: Option<EntryId>,
     /// Whether every byte of the file was written and synced before the segment was begun.
     pub(super) is_filled: bool,
+    pub(super) has_sum: bool,
 }
 
 impl Segment {
@@ -142,7 +143,7 @@ impl Head {
         head[96..104].copy_from_slice(&last.member.to_le_bytes());
         head[104..112].copy_from_slice(&last.index.to_le_bytes());
         head[112..116].copy_from_slice(&u32::from(self.is_filled).to_le_bytes());
-        head::seal(head, MAGIC)
+        head::seal_with(head, MAGIC, self.has_sum)
     }
 
     /// `None` if the head is invalid.
@@ -173,6 +174,7 @@ impl Head {
             chain: u32_at(head, 80),
             last: (u32_at(head, 84) == 1).then_some(last),
             is_filled: u32_at(head, 112) == 1,
+            has_sum: u32_at(head, 124) != 0,
         };
         let numbers = [head.number, head.bytes, head.first_sequence, last.term, last.index];
         let is_possible = numbers.iter().all(|number| *number <= NUMBER_MAX);
@@ -218,6 +220,7 @@ mod tests {
             chain: 5,
             last: Some(EntryId { term: 2, member: 3, index: 77 }),
             is_filled: true,
+            has_sum: true,
         };
         let bytes = head.encode();
         assert_eq!(Head::decode(&bytes, Path::new("log-9")).unwrap(), Some(head));

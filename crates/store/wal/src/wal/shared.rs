@@ -43,8 +43,6 @@ pub(super) struct Shared {
     pub(super) write_ended: Signal,
     /// Whether the lanes run, and the format allows padding.
     pub(super) may_overlap: AtomicBool,
-    /// Whether the format allows a record to have a sum.
-    pub(super) may_sum: AtomicBool,
     /// See [`Wal::overlap_gap`](super::Wal::overlap_gap). Nanoseconds; 0 for `None`.
     pub(super) overlap_gap_nanos: AtomicU64,
     /// The newest segment that is [retired](super::Segments::retire); 0 for none. Older ones count as retired too.
@@ -110,7 +108,6 @@ impl Shared {
             lanes: Lanes::default(),
             write_ended: Signal::default(),
             may_overlap: AtomicBool::new(false),
-            may_sum: AtomicBool::new(false),
             overlap_gap_nanos: AtomicU64::new(0),
             retired_upto: AtomicU64::new(0),
             own_hard: OwnHard::default(),

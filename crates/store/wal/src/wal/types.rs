@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::StorageError;
+use crate::flipped_bit::Sums;
 use crate::{Now, Owner};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::disk::DiskLock;
@@ -94,6 +95,8 @@ pub struct WalOptions {
     pub lock: Option<Arc<dyn DiskLock>>,
     /// The most filled spare files, which wait to become segments. By default 8.
     pub spares_max: usize,
+    /// Whether records and headers get sums, without which no flipped bit is corrected.
+    pub sums: Sums,
     /// The clock.
     pub now: Now,
 }
@@ -109,6 +112,7 @@ impl WalOptions {
             may_create: false,
             lock: None,
             spares_max: 8,
+            sums: Sums::default(),
             now,
         }
     }

@@ -16,6 +16,7 @@ use beanpole_wal::Owner;
 use beanpole_wal::background::{Background, BackgroundOptions};
 use beanpole_wal::checkpoint::{self, Checkpoints};
 use beanpole_wal::error::{Context, Fault, Part, StorageError};
+use beanpole_wal::flipped_bit::Sums;
 use beanpole_wal::identity;
 use beanpole_wal::wal::remains::{self, Content, LogRemains};
 use beanpole_wal::wal::{EntryId, WalOptions};
@@ -291,6 +292,7 @@ impl Salvage {
             cluster: self.owner.cluster,
             member: self.owner.member,
             life: random::number(),
+            sums: Sums::default(),
             background: self.background.handle(),
             cache_bytes_max: CACHE_BYTES_MAX,
             cursor_bytes_max: CACHE_BYTES_MAX,

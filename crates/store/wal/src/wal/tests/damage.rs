@@ -82,14 +82,14 @@ fn a_synced_log_with_any_flipped_bit_is_recovered_whole() {
 fn a_flipped_bit_in_a_long_record_is_corrected_if_the_format_allows_sums() {
     for allows_sums in [false, true] {
         let disk = SimDisk::new();
-        let bench = open(&disk);
-        if allows_sums {
-            bench.wal.allow_sums();
-        }
+        let sums = if allows_sums { small_options().sums } else { Sums::default() };
+        let options = WalOptions { sums, ..small_options() };
+        let open = || try_open(&(Arc::new(disk.clone()) as _), &dir(), options.clone()).unwrap();
+        let bench = open();
         (0..2).for_each(|index| bench.append(1, index..index + 1, 6000));
         drop(bench);
         // A start copies the last segment, which must keep the sums.
-        drop(open(&disk));
+        drop(open());
         let whole = recover_all(&disk.kill()).unwrap();
         let is_long = |path: &PathBuf| disk.bytes(path).unwrap().get(3000) == Some(&b'x');
         let long: Vec<_> = files(&disk).into_iter().filter(is_long).collect();

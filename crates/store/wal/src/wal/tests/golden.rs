@@ -13,7 +13,7 @@ const FIRST_RECORD_AT: u64 = segment::HEAD_BYTES as u64;
 const SEGMENT: u64 = 4;
 const SEGMENT_BYTES: usize = 1024;
 
-fn head() -> Head {
+pub(super) fn head() -> Head {
     Head {
         owner: OWNER,
         number: SEGMENT,
@@ -24,10 +24,11 @@ fn head() -> Head {
         chain: 5,
         last: None,
         is_filled: false,
+        has_sum: false,
     }
 }
 
-fn header(kind: Kind, length: usize) -> Header {
+pub(super) fn header(kind: Kind, length: usize) -> Header {
     Header {
         kind,
         length: length.try_into().unwrap(),
@@ -40,7 +41,7 @@ fn header(kind: Kind, length: usize) -> Header {
     }
 }
 
-fn record(header: &Header, payload: &[u8], offset: u64) -> (Vec<u8>, u32) {
+pub(super) fn record(header: &Header, payload: &[u8], offset: u64) -> (Vec<u8>, u32) {
     let mut record = vec![0; record_bytes(payload.len())];
     record[HEADER_BYTES..HEADER_BYTES + payload.len()].copy_from_slice(payload);
     let crc = Frame::new(OWNER, SEGMENT).finish(&mut record, header, offset);
@@ -53,7 +54,11 @@ fn heads_of_segments_are_those_that_releases_wrote() {
     let copy = Head { previous: 3, replaces: 2, last, is_filled: true, ..head() };
     golden::check(
         "crates/store/wal/src/golden/segment_head.txt",
-        &[("first segment", head()), ("copy of a later one", copy)],
+        &[
+            ("first segment", head()),
+            ("copy of a later one", copy),
+            ("with a sum", Head { has_sum: true, ..copy }),
+        ],
         |head| head.encode().to_vec(),
         |bytes| {
             let head = Head::decode(bytes.try_into().expect("a whole head"), Path::new("log-4"));
@@ -75,7 +80,8 @@ fn records_are_those_that_releases_wrote() {
         "seal": Kind::Seal => Kind::Seal,
         "padding": Kind::Padding => Kind::Padding,
     });
-    let summed = ("entry with a sum", Header { has_sum: true, ..header(Kind::Entry, 21) });
+    let summed =
+        ("entry with a sum of all its bytes", Header { has_sum: true, ..header(Kind::Entry, 21) });
     let records = kinds.into_iter().map(|(name, kind)| (name, header(kind, 5)));
     let records: Vec<_> = records.chain([summed]).collect();
     golden::check(
@@ -89,6 +95,17 @@ fn records_are_those_that_releases_wrote() {
             found.map(|(header, _)| header)
         },
     );
+}
+
+#[test]
+fn a_record_with_the_sum_of_format_7_is_read_but_not_corrected() {
+    let frame = Frame::new(OWNER, SEGMENT);
+    let mut pinned = golden::load("crates/store/wal/src/golden/log_record_of_format_7.txt");
+    let record = pinned.get_mut("entry with a sum").unwrap();
+    let expected = Header { has_sum: true, ..header(Kind::Entry, 21) };
+    assert_eq!(frame.check(record, FIRST_RECORD_AT).unwrap().0, expected);
+    record[HEADER_BYTES] ^= 1;
+    assert!(!frame.correct(record, 21, FIRST_RECORD_AT));
 }
 
 #[test]

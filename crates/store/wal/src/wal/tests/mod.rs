@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::*;
 
+mod bits;
 mod crash;
 mod damage;
 mod full;
@@ -20,6 +21,7 @@ mod stepper;
 use crate::Owner;
 use crate::background::{Background, BackgroundOptions};
 use crate::error::{Fault, StorageError};
+use crate::flipped_bit::Sums;
 use beanpole_system::disk::RealDisk;
 use beanpole_testing::sim::{Crash, SimDisk};
 use beanpole_testing::test_now;
@@ -36,7 +38,10 @@ struct Bench {
 }
 
 fn small_options() -> WalOptions {
+    let sums = Sums::default();
+    sums.allow();
     WalOptions {
+        sums,
         segment_bytes_first: 1024,
         segment_bytes_max: 4096,
         may_create: true,

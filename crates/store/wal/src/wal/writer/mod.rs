@@ -333,8 +333,7 @@ impl Writer {
             sequence: self.tail.sequence,
             synced_upto: self.synced_upto,
             chain: self.tail.chain,
-            has_sum: record::record_bytes(length) > crate::flipped_bit::SHORT_BYTES_MAX
-                && self.shared.may_sum.load(Ordering::Relaxed),
+            has_sum: self.shared.options.sums.are_allowed(),
             id: content.id,
         };
         let record = &mut self.buffer[start..];

@@ -174,6 +174,7 @@ impl Writer {
             chain: self.tail.chain,
             last: self.tail.last,
             is_filled,
+            has_sum: self.shared.options.sums.are_allowed(),
         };
         self.segment = Segment::new(&head, bytes, path).with_file(file);
         (self.offset, self.is_sealed) = (0, false);
