@@ -160,6 +160,12 @@ check_draining() {
     labelled_tests draining 5400
 }
 
+check_file-systems() {
+    install_packages xfsprogs
+    use_release
+    labelled_tests file-systems
+}
+
 check_attention() {
     install_packages prometheus-alertmanager
     use_release

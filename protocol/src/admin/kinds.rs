@@ -69,6 +69,8 @@ kinds! {
         Checkpoint = "checkpoint",
         /// A member refuses puts for lack of memory.
         MemoryFull = "memory-full",
+        /// Delayed jobs, expiries or scheduled runs are more than a minute late.
+        LateTimers = "late-timers",
         /// A member has no file descriptor for another client.
         OpenFiles = "open-files",
         /// A member's Unix socket for clients has been deleted.

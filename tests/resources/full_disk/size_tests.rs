@@ -38,6 +38,39 @@ fn most_of_the_disk_space_is_back_within_a_minute_after_a_burst() {
 
 #[test]
 #[ignore = "release: draining"]
+fn most_of_the_log_is_back_within_a_minute_while_200_jobs_a_second_go_on() {
+    let (_alone, host) = (alone(), Machine::new());
+    let mut server = start(&host.path("data"), "1G");
+    let (mut client, body) = (server.connect(), [b'x'; BODY_BYTES]);
+    (0..4000).for_each(|_| assert!(client.put("0 0 600", &body).unwrap().starts_with("INSERTED")));
+    // The others stay, with 9 MB.
+    (1..=3850).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    let log_mib = || {
+        let files = std::fs::read_dir(host.path("data/wal")).unwrap().flatten();
+        files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20
+    };
+    let (peak, began) = (log_mib(), now());
+    client.expect("use steady", "USING steady");
+    client.expect("watch steady", "WATCHING 2");
+    client.expect("ignore default", "WATCHING 1");
+    for (round, id) in (1..=60 * 200).zip(4001..) {
+        assert_eq!(client.put("0 0 60", &body[..1000]).unwrap(), format!("INSERTED {id}"));
+        client.expect_prefix("reserve", "RESERVED");
+        client.expect(&format!("delete {id}"), "DELETED");
+        std::thread::sleep(
+            (began + round * Duration::from_millis(5)).saturating_duration_since(now()),
+        );
+    }
+    println!(
+        "| With 200 jobs a second | {peak} MiB of log | {} MiB after {:.0?} |",
+        log_mib(),
+        now() - began
+    );
+    assert!(log_mib() < peak / 3, "{} of {peak} MiB", log_mib());
+}
+
+#[test]
+#[ignore = "release: draining"]
 fn the_few_buried_jobs_of_a_burst_do_not_keep_its_space() {
     let (_alone, host) = (alone(), Machine::new());
     let mut server = start(&host.path("data"), "96M");
@@ -105,7 +138,7 @@ fn a_new_directory_is_refused_unless_it_can_be_drained_with_the_least_memory() {
     }
 }
 
-fn start(data: &Path, memory: &str) -> Server {
+pub(super) fn start(data: &Path, memory: &str) -> Server {
     let (flags, data) = (vec!["--memory".to_owned(), memory.to_owned()], Some(data.to_owned()));
     Server::start(Target::Beanpole, ServerOptions { flags, data, ..Default::default() })
 }

@@ -84,6 +84,22 @@ fn one_flipped_bit_costs_a_single_server_nothing() {
 }
 
 #[test]
+fn three_bits_of_a_logged_body_that_look_like_one_are_refused() {
+    let machine = Machine::new();
+    let mut server = machine.serve("-b data -l unix:socket", "ready, listening");
+    put_logged(&mut Client::unix(&machine.path("socket")).unwrap());
+    server.signal(Signal::TERM).expect("it runs");
+    assert!(server.wait_for_end(PATIENCE).expect("it exits").success());
+    let (path, at) = logged(&machine.path("data"), 1);
+    let mut bytes = read(&path);
+    // Together with bit 0, these would leave a CRC-32 as it is.
+    [140, 791, 3006].into_iter().for_each(|bit| bytes[at + bit / 8] ^= 1 << (bit % 8));
+    fs::write(path, bytes).expect("it is ours");
+    let ended = machine.run("-b data -l unix:socket");
+    assert!(ended.code == Some(10) && ended.stderr.contains("is unreadable"), "{ended:?}");
+}
+
+#[test]
 #[ignore = "release: damage"]
 fn a_restored_server_soon_has_a_second_checkpoint() {
     let machine = Machine::new();

@@ -1,11 +1,14 @@
 //! A damaged body ends no process, and costs at most its own job.
 
 use std::fs;
+use std::io::Write;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
-use super::scene::{Scene, Setup, body, expect_jobs, flip_job, put_jobs};
+use super::scene::{Scene, Setup, body, expect_jobs, files, flip_job, put_jobs};
 use crate::support::{
-    Client, Cluster, ClusterOptions, Machine, PATIENCE, agent_before, cluster_options, wait_until,
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, agent_before, cluster_options, now,
+    wait_until,
 };
 
 const JOBS: u64 = 5000;
@@ -108,6 +111,66 @@ fn many_damaged_bodies_in_a_row_do_not_stall_the_server() {
     expect_reserves(&mut worker, 1..COLD);
     expect_reserves(&mut worker, [damaged.end]);
     damaged.for_each(|id| until_state(&mut worker, id, "buried"));
+}
+
+#[test]
+#[ignore = "release: damage"]
+fn the_jobs_of_a_lost_range_of_a_run_file_are_set_aside_at_once() {
+    let machine = Machine::new();
+    let _server = machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let (mut worker, body) = (client(), "x".repeat(200));
+    for _ in 0..400 {
+        worker.send(format!("put 0 0 600 200\r\n{body}\r\n").repeat(500).as_bytes()).unwrap();
+        (0..500).for_each(|_| assert!(worker.reply_line().unwrap().starts_with("INSERTED")));
+    }
+    machine.output("backup --to first -b data");
+    // 512 KiB of each of ten files, whose bodies begin after a header of 64 bytes.
+    let mut lost = 0;
+    for path in files(&machine.path("data/runs"), "run-") {
+        let mut bytes = fs::read(&path).unwrap();
+        let bodies = &mut bytes[64..][..(512 << 10).min(bytes_of_bodies(&path))];
+        if lost < 26_000 && bodies.len() == 512 << 10 {
+            bodies.fill(0);
+            lost += bodies.len().div_ceil(body.len());
+            fs::OpenOptions::new().write(true).open(&path).unwrap().write_all(&bytes).unwrap();
+        }
+    }
+    assert!(lost > 2600, "{lost}");
+    let began = now();
+    // The backup comes upon the damage.
+    machine.run("backup --to refused -b data");
+    let mut slowest = Duration::ZERO;
+    let mut other = client();
+    other.expect("use other", "USING other");
+    wait_until("all are buried", 3 * PATIENCE, || {
+        let asked = now();
+        assert!(other.put("0 0 60", b"x").unwrap().starts_with("INSERTED"));
+        slowest = slowest.max(now() - asked);
+        worker.ask("stats").unwrap().contains(&format!("current-jobs-buried: {lost}\n"))
+    });
+    println!(
+        "| {lost} lost bodies | buried after {:.1?} | another tube has waited {slowest:.0?} |",
+        now() - began
+    );
+    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
+    for _ in 0..(200_000 - lost) / 500 {
+        worker.send("reserve-with-timeout 0\r\n".repeat(500).as_bytes()).unwrap();
+        let replies = Vec::from_iter((0..500).map(|_| worker.reply_line().unwrap()));
+        assert!(replies.iter().all(|reply| reply.ends_with(&body)));
+        let deletes =
+            replies.iter().map(|it| format!("delete {}\r\n", it.split(' ').nth(1).unwrap()));
+        worker.send(String::from_iter(deletes).as_bytes()).unwrap();
+        (0..500).for_each(|_| assert_eq!(worker.reply_line().unwrap(), "DELETED"));
+    }
+    wait_until("a backup succeeds", 4 * PATIENCE, || {
+        machine.run("backup --to second -b data").code == Some(0)
+    });
+}
+
+fn bytes_of_bodies(run: &std::path::Path) -> usize {
+    let bytes = fs::read(run).expect("it is ours");
+    beanpole_system::bytes_at::u64_at(&bytes, bytes.len() - 80) as usize - 64
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod bit_tests;
 mod body_tests;
 mod limit_tests;
+mod mirror_tests;
 mod repair_tests;
 mod scene;
 mod start_tests;

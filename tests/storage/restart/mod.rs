@@ -5,6 +5,7 @@ mod checkpoint_tests;
 mod lock_tests;
 mod mode_tests;
 mod path_tests;
+mod reboot_tests;
 mod refusal_tests;
 mod replay_cost_tests;
 mod state_tests;

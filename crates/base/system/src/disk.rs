@@ -1,9 +1,10 @@
 //! The trait [`Disk`], and the real one.
 //!
-//! Only this file uses `std::fs`. Nothing is buffered here: written bytes are in the page cache
+//! Only this module uses `std::fs`. Nothing is buffered here: written bytes are in the page cache
 //! when a call returns, and on the disk after a sync. The other implementation is `SimDisk` in
 //! `beanpole_testing`, which simulates power failures.
 
+pub mod btrfs;
 mod small_file;
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -17,13 +18,16 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, IFlags, Mode, OFlags};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
 /// How often to try a lock, and the pause in between: two seconds in all. The kernel releases the
 /// locks of a killed process only after it has freed its memory.
 const LOCK_ATTEMPTS: usize = 100;
 const LOCK_RETRY: Duration = Duration::from_millis(20);
+
+/// A server needs a few new files at once, so the last free inodes are of no use.
+const INODES_MIN: u64 = 16;
 
 pub use self::small_file::{SmallFile, too_large};
 
@@ -75,7 +79,7 @@ pub trait DiskFile: Send + Sync {
     /// An error of the system.
     fn set_length(&self, length: u64) -> io::Result<()>;
 
-    /// Makes the file `length` bytes long and reserves the space without writing it. The first
+    /// Lengthens the file to `length` bytes, and reserves the added space without writing it. The first
     /// write to reserved space is slower than later ones.
     ///
     /// # Errors
@@ -199,11 +203,21 @@ pub trait Disk: Send + Sync {
     /// `Unsupported` when the file system does not report its size; else an error of the system.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Has btrfs overwrite the future files and folders of `dir` in place, which needs no free space.
+    /// Whether the file system of `dir` has too few inodes left for the files of a server.
+    fn lacks_inodes(&self, _dir: &Path) -> bool {
+        false
+    }
+
+    /// Has a [plain btrfs](btrfs) overwrite the future files and folders of `dir` in place, which needs no free space.
     fn forbid_copies(&self, _dir: &Path) {}
 
     /// Whether a file predates [`forbid_copies`](Self::forbid_copies) in its directory, so that a new one would be better.
     fn is_still_copied(&self, _path: &Path) -> bool {
+        false
+    }
+
+    /// Whether btrfs keeps no checksums for this file, but would for a new one in its directory.
+    fn lacks_checksums(&self, _path: &Path) -> bool {
         false
     }
 
@@ -470,16 +484,21 @@ impl Disk for RealDisk {
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
+    fn lacks_inodes(&self, dir: &Path) -> bool {
+        // A file system without a fixed number reports none at all.
+        rustix::fs::statvfs(dir).is_ok_and(|found| found.f_files > 0 && found.f_favail < INODES_MIN)
+    }
+
     fn forbid_copies(&self, dir: &Path) {
-        if let Some((dir, flags)) = btrfs_flags(dir) {
-            // Without the flag, the directory is still usable.
-            let _ = rustix::fs::ioctl_setflags(&dir, flags | IFlags::NOCOW);
-        }
+        btrfs::mark_if_plain(dir);
     }
 
     fn is_still_copied(&self, path: &Path) -> bool {
-        let is_in_place = |path| btrfs_flags(path).is_some_and(|it| it.1.contains(IFlags::NOCOW));
-        path.parent().is_some_and(is_in_place) && !is_in_place(path)
+        btrfs::marks(path) == Some((false, true))
+    }
+
+    fn lacks_checksums(&self, path: &Path) -> bool {
+        btrfs::marks(path) == Some((true, false))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
@@ -515,7 +534,12 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, length: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, length) {
+        // XFS wants free space for the whole range, even for the part that the file has already.
+        let old = self.length()?;
+        if length <= old {
+            return Ok(());
+        }
+        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), old, length - old) {
             // Some file systems cannot reserve space: then only a write can find the disk full.
             Err(Errno::OPNOTSUPP) => self.set_length(length),
             other => Ok(other?),
@@ -541,14 +565,6 @@ impl DiskFile for RealFile {
         let is_same = inode(&file)? == inode(&self.0)?;
         if is_same { Ok(Arc::new(Self(file))) } else { Err(ErrorKind::NotFound.into()) }
     }
-}
-
-/// The open file or directory and its attributes, if it is on btrfs.
-fn btrfs_flags(path: &Path) -> Option<(File, IFlags)> {
-    const BTRFS: u32 = 0x9123_683e;
-    rustix::fs::statfs(path).ok().filter(|found| found.f_type as u32 == BTRFS)?;
-    let file = File::open(path).ok()?;
-    rustix::fs::ioctl_getflags(&file).ok().map(|flags| (file, flags))
 }
 
 impl RealFile {

@@ -240,7 +240,14 @@ fn resumed_time(clock: &dyn Clock, anchor: Option<Anchor>) -> LogicalTime {
     let away = if same_boot {
         clock.boot_nanos().saturating_sub(anchor.boot_nanos)
     } else {
-        clock.wall_nanos().saturating_sub(anchor.wall_nanos)
+        let away = clock.wall_nanos().saturating_sub(anchor.wall_nanos);
+        tracing::info!(
+            target: "beanpole",
+            seconds = Duration::from_nanos(away).as_secs(),
+            "the host has restarted, so the downtime is taken from the wall clock. Unless another member has kept the time, \
+             delays and pauses end that much sooner"
+        );
+        away
     };
     LogicalTime(anchor.logical.0.saturating_add(away))
 }

@@ -24,6 +24,7 @@ pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>)
     let has_due = queue.work_pending() || queue.next_deadline().is_some_and(|at| at <= batch.now);
     !may_have_due
         && !has_due
+        && !queue.holds_timers()
         && !queue.has_leased_sessions()
         && !may_use_rules(batch, queue, oldest)
 }

@@ -36,6 +36,7 @@ pub mod rollbacks;
 pub mod roster;
 pub mod schedule;
 pub mod session_host;
+pub mod timer_room;
 pub mod timing;
 pub mod versions;
 mod zones;

@@ -167,6 +167,11 @@ impl LogStore {
         self.shared.state.lock().vote.map_or(0, |vote| vote.leader_id.term)
     }
 
+    /// Whether the vote is for another member than `own`.
+    pub(super) fn follows_another(&self, own: u64) -> bool {
+        self.shared.state.lock().vote.is_some_and(|vote| vote.leader_id.node_id != own)
+    }
+
     /// The term and the index of the last entry.
     pub(super) fn end(&self) -> (u64, u64) {
         let state = self.shared.state.lock();

@@ -292,6 +292,8 @@ impl Opened {
             delegate: OnceLock::new(),
             repair: Default::default(),
             space_reports: Default::default(),
+            timer_room: Default::default(),
+            held_runs: Default::default(),
             known: Default::default(),
             identity,
             raft,

@@ -294,12 +294,16 @@ impl<'a> Term<'a> {
         self.gather(now);
         let is_advance = self.away_at.is_none() && !self.is_next_due(now);
         let must_wait = self.is_advancing || now < self.paused_until;
-        if is_advance && (must_wait || !self.cluster.is_timer_due(now)) {
+        let hold = self.cluster.timer_hold();
+        let ends_hold = hold.is_none() && self.cluster.replica.holds_timers();
+        if is_advance && (must_wait || !(ends_hold || self.cluster.is_timer_due(now))) {
             return None;
         }
         self.is_advancing |= is_advance;
-        let parts = self.parts();
-        (is_advance || !parts.is_empty()).then_some((Batch { now, parts }, is_advance))
+        let mut parts = self.parts();
+        let is_needed = is_advance || !parts.is_empty();
+        parts.extend(hold.inspect(|_| reached("timers held")));
+        is_needed.then_some((Batch { now, parts }, is_advance))
     }
 
     /// True if the next entry must be proposed now. Otherwise it is empty, or held.

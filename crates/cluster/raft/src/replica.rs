@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -53,6 +53,9 @@ pub(super) const DIGEST_TOLD_EVERY: u64 = 64;
 /// its way.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
+/// The time between two checks whether a member that has fallen behind has memory again.
+const FULL_PAUSE: Duration = Duration::from_millis(100);
+
 /// What applying an entry has cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct EntryCost {
@@ -71,6 +74,8 @@ pub(super) struct Replica {
     state: Arc<SharedState>,
     /// When the next timer is due, nanoseconds of logical time.
     deadline: AtomicU64,
+    /// See [`Queue::holds_timers`].
+    holds_timers: AtomicBool,
     /// Logical time of the last entry.
     entry_at: AtomicU64,
     /// The term of that entry, or that of the checkpoint if no entry has followed it.
@@ -118,6 +123,7 @@ impl Replica {
             host,
             state,
             deadline: AtomicU64::new(deadline),
+            holds_timers: AtomicBool::new(false),
             entry_at: AtomicU64::new(entry_at),
             entry_term: AtomicU64::new(entry_term),
             applied_index: AtomicU64::new(applied_index),
@@ -152,6 +158,15 @@ impl Replica {
                 Some(LogicalTime(deadline).max(last.after(gap)))
             }
         }
+    }
+
+    pub(super) fn holds_timers(&self) -> bool {
+        self.holds_timers.load(Ordering::Acquire)
+    }
+
+    fn follow_timers(&self, queue: &Queue) {
+        self.deadline.store(deadline_of(queue), Ordering::Release);
+        self.holds_timers.store(queue.holds_timers(), Ordering::Release);
     }
 
     /// The last term that can have started a timer. The time of an earlier term may be ahead, and would end it early.
@@ -289,20 +304,36 @@ impl Replica {
         }
     }
 
-    /// Waits for memory before an entry with new jobs is applied, while older jobs are written to
+    /// Waits for memory before an entry brings jobs into it, while older jobs are written to
     /// disk. An entry cannot be refused, and without this wait jobs could exceed the memory: on a
     /// member with a slow disk, and during the replay at a start.
     pub(super) async fn wait_for_memory(&self, entry: &Entry, budget: &mut WaitBudget) {
         if !self.memory().is_overfull() {
             return *budget = WaitBudget::default();
         }
-        if !has_puts(entry) {
+        let Payload::Normal(command) = &entry.payload else { return };
+        let recalls = self.with_state(|state| state.queue.may_recall_many(command.batch()));
+        if !recalls && !has_puts(command.batch()) {
             return;
         }
         while let Some(pause) = budget.pause(&self.state) {
             self.host.send_replies();
             tokio::time::sleep(pause).await;
         }
+        if recalls && self.must_fall_behind() {
+            tracing::error!(target: "beanpole", "the disk and the memory are full, so this member falls behind. Free disk space");
+            self.applied_all();
+            while self.must_fall_behind() {
+                tokio::time::sleep(FULL_PAUSE).await;
+            }
+        }
+    }
+
+    /// Whether more jobs would get the process killed. That happens if timers have fired without a hold, because this
+    /// member was away. A leader goes on, because its wait would stop the others too.
+    fn must_fall_behind(&self) -> bool {
+        let memory = self.memory();
+        memory.is_overfull() && self.log.follows_another(self.member().0) && memory.is_nearly_gone()
     }
 
     /// The memory budget and its use.
@@ -379,7 +410,7 @@ impl Replica {
                 }
                 self.entry_at.store(state.queue.now().0, Ordering::Release);
                 self.entry_term.store(id.term, Ordering::Release);
-                self.deadline.store(deadline_of(&state.queue), Ordering::Release);
+                self.follow_timers(&state.queue);
             }
         }
         state.applied = Some(id);
@@ -464,7 +495,7 @@ impl Replica {
         self.clock.follow_entry(applied.term, state.queue.now());
         self.clock.raise(state.queue.now());
         self.host.skipped_to(applied.index, state.queue.now(), self.clock.epoch_ms());
-        self.deadline.store(deadline_of(&state.queue), Ordering::Release);
+        self.follow_timers(&state.queue);
         self.entry_at.store(state.queue.now().0, Ordering::Release);
         self.entry_term.store(applied.term, Ordering::Release);
         self.applied_index.store(applied.index, Ordering::Release);
@@ -511,10 +542,9 @@ fn deadline_of(queue: &Queue) -> u64 {
 }
 
 /// True if the entry brings jobs into memory.
-fn has_puts(entry: &Entry) -> bool {
-    let Payload::Normal(command) = &entry.payload else { return false };
+fn has_puts(batch: &Batch) -> bool {
     let is_put = |op: &Op| matches!(op.action, Action::Put { .. });
-    command.batch().parts.iter().any(|part| match part {
+    batch.parts.iter().any(|part| match part {
         Part::Ops { ops, .. } => ops.iter().any(is_put),
         Part::Operator { action, .. }
         | Part::OperatorIf { action, .. }

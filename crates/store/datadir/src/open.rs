@@ -403,7 +403,7 @@ impl Opening {
         // The log has accepted the directory. Old run files are removed first, because the replay
         // may need their space.
         found.remove_unlisted(checkpoints)?;
-        // This is for `identity`. The folder of the run files exists by now, so they keep the checksums of btrfs.
+        // This is for `identity`. The folder of the run files exists by now, so they keep their checksums on any btrfs.
         self.disk.forbid_copies(&self.dir);
         checkpoints.adopt_old_reserve(&self.dir.join("reserve"))?;
         // The log comes before run files, which are optional. The keeper repeats this, and reports an error.

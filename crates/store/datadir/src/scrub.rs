@@ -96,6 +96,10 @@ impl Scrubber {
         tokio::join!(self.check_suspects(), self.check_daily(), self.keep_listed(), self.review());
     }
 
+    pub(crate) fn files(&self) -> DataFiles {
+        self.damage.files.clone()
+    }
+
     /// Looks for lost files now, and waits until they are recorded as damage.
     pub(crate) async fn examine(&self) {
         let lost = self.blocking(Self::find_lost).await;
@@ -199,6 +203,10 @@ impl Scrubber {
             }
         }
         errors.extend(directory.lock().require_access().err());
+        let followed = directory.lock().follow_redundancy();
+        if let Err(error) = followed.and_then(|()| self.segments.keep_checksums()) {
+            tracing::warn!(target: "beanpole", "cannot restore the checksums of btrfs: {}", Chain(&error));
+        }
         let error = errors.into_iter().find(|error| !error.is_shortage());
         let unverified = self.unverified.lock().clone();
         // They are read again until that succeeds, or they are no longer needed.

@@ -21,6 +21,7 @@ use crate::host::Host;
 use crate::scrub::Scrubber;
 use crate::space::gauges::OwnedSpace;
 use crate::space::keeper::Keeper;
+use crate::space::own_blocks;
 use crate::state::SharedState;
 
 /// How long to wait after a failed checkpoint.
@@ -73,6 +74,7 @@ impl Upkeep {
                     keep_log_short(&state, &space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
                     keeper.run(&state, move || owner.confirm_ownership()),
+                    own_blocks::keep_claimed(scrubber.files()),
                     follow_available_memory(&state),
                 );
             }
@@ -120,7 +122,8 @@ async fn keep_log_short<H: Host>(
         state.rounds.next().await;
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
-        checkpointer.pacing.count(state.lock().applied_ops, since_boot());
+        let (ops, log_bytes) = (state.lock().applied_ops, space.wal.state().bytes_written);
+        checkpointer.pacing.count(ops, log_bytes, since_boot());
         let due = checkpointer.due(state, space);
         let newest = checkpointer.newest_index();
         if due.purge

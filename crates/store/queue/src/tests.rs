@@ -35,6 +35,7 @@ mod early;
 mod expiry;
 mod failed;
 mod golden;
+mod held_timers;
 mod holding;
 mod inheritance;
 mod keys;

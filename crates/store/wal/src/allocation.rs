@@ -1,9 +1,19 @@
 //! Makes a file hold space on the disk, so that no other program can take it.
 
 use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use fiemap::{Fiemap, FiemapExtentFlags};
+use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use crate::background::PIECE_BYTES_MAX;
-use beanpole_system::disk::DiskFile;
+use beanpole_system::disk::{Disk, DiskFile};
+
+const XFS_MAGIC: u32 = 0x5846_5342;
+
+/// One call claims at most so many bytes, because XFS wants that much free space and makes writers of the file wait.
+const CLAIMED_BYTES_MAX: usize = 1 << 20;
 
 /// Lengthens a file to `length` bytes that hold their space, and syncs it. Where the file system cannot set space aside,
 /// at most `written_max` bytes are added, because they have to be written.
@@ -18,6 +28,55 @@ pub(crate) fn grow(file: &dyn DiskFile, length: u64, written_max: u64) -> io::Re
     });
     // A failed allocation may have taken all that was free.
     grown.and_then(|()| file.sync_all()).inspect_err(|_| drop(file.set_length(old)))
+}
+
+/// Gives a file, or those in a directory, blocks of their own where a copy has left none: a copy has holes in the place of
+/// space that was only allocated, and on XFS it shares all other blocks with the original. Overwriting either needs free
+/// space. Returns the number of bytes. Blocks.
+///
+/// # Errors
+/// An error of the disk.
+pub fn claim_blocks(disk: &dyn Disk, path: &Path) -> io::Result<u64> {
+    let Some(real) = disk.machine_path(path) else { return Ok(0) };
+    let is_xfs = rustix::fs::statfs(&real)?.f_type as u32 == XFS_MAGIC;
+    match real.is_dir() {
+        true => disk.list(path)?.iter().map(|name| claim_file(&real.join(name), is_xfs)).sum(),
+        false => claim_file(&real, is_xfs),
+    }
+}
+
+fn claim_file(path: &Path, is_xfs: bool) -> io::Result<u64> {
+    // It may have been renamed meanwhile.
+    let Ok(found) = rustix::fs::stat(path) else { return Ok(0) };
+    if !is_xfs && found.st_blocks as u64 * 512 >= found.st_size.cast_unsigned() {
+        return Ok(0);
+    }
+    let opened = rustix::fs::open(path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
+    let Ok(file) = opened else { return Ok(0) };
+    let length = rustix::fs::fstat(&file)?.st_size.cast_unsigned();
+    // Without a map, as on ZFS, the file system cannot set space aside either.
+    let Ok(extents) = Fiemap::new(&file).collect::<io::Result<Vec<_>>>() else { return Ok(0) };
+    let own =
+        extents.iter().filter(|it| !is_xfs || !it.fe_flags.contains(FiemapExtentFlags::SHARED));
+    let gaps = gaps(own.map(|it| it.fe_logical..it.fe_logical + it.fe_length), length);
+    let unshare = if is_xfs { FallocateFlags::UNSHARE_RANGE } else { FallocateFlags::empty() };
+    for gap in &gaps {
+        for offset in gap.clone().step_by(CLAIMED_BYTES_MAX) {
+            let bytes = (gap.end - offset).min(CLAIMED_BYTES_MAX as u64);
+            match rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE | unshare, offset, bytes) {
+                Err(rustix::io::Errno::OPNOTSUPP) => return Ok(0),
+                allocated => allocated?,
+            }
+        }
+    }
+    Ok(gaps.iter().map(|gap| gap.end - gap.start).sum())
+}
+
+/// The ranges before `end` that are not among these ascending ones.
+fn gaps(ranges: impl Iterator<Item = Range<u64>>, end: u64) -> Vec<Range<u64>> {
+    let mut start = 0;
+    let before = |next: Range<u64>| std::mem::replace(&mut start, next.end)..next.start.min(end);
+    ranges.chain(std::iter::once(end..end)).map(before).filter(|gap| !gap.is_empty()).collect()
 }
 
 /// Replaces all after `start` by bytes that cannot be compressed, up to `end`.

@@ -4,7 +4,7 @@
 //! in plain threads. The clock ([`Now`]) and the [`Disk`](beanpole_system::disk::Disk) are passed
 //! in, so that tests can simulate power failures. Start reading at [`wal`].
 
-mod allocation;
+pub mod allocation;
 pub mod background;
 mod blocks;
 pub mod checkpoint;

@@ -42,6 +42,9 @@ pub const PROCESS_BYTES: u64 = 48 << 20;
 /// would be too late, because the allocator reuses freed memory but keeps it while most is in use.
 const HEADROOM_BYTES: u64 = 12 << 20;
 
+/// A checkpoint and the growth of a table may need this much at once, bytes.
+const NEARLY_GONE_BYTES: u64 = 40 << 20;
+
 /// The smallest allowed budget, bytes.
 pub const BUDGET_FLOOR_BYTES: u64 = 96 << 20;
 
@@ -284,6 +287,12 @@ impl Memory {
     /// Whether jobs have used up the available memory, although the budget may allow more.
     pub fn is_exhausted(&self) -> bool {
         self.scarcity.exceeds(self.sealed.used() + self.queued.used(), self.jobs_limit())
+    }
+
+    /// Whether so little memory is available that the process is about to be killed. It blocks briefly.
+    pub fn is_nearly_gone(&self) -> bool {
+        let available = self.scarcity.probe.as_ref().and_then(|probe| probe());
+        available.is_some_and(|bytes| bytes < NEARLY_GONE_BYTES)
     }
 
     /// The figures of all shares.

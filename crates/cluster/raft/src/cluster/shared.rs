@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, Raft};
@@ -34,11 +35,13 @@ use beanpole_coordination::outbox::Outbox;
 use beanpole_coordination::quorum_space::SpaceReports;
 use beanpole_coordination::reachability::Reachability;
 use beanpole_coordination::rollbacks::Rollbacks;
+use beanpole_coordination::timer_room::TimerRoom;
 use beanpole_coordination::timing::Timing;
 use beanpole_coordination::versions::MemberInfo;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
 use beanpole_link::{LinkPool, LocalIdentity};
+use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::Setup;
 use beanpole_system::throttle::Throttle;
 
@@ -90,6 +93,9 @@ pub(crate) struct Cluster {
     pub(crate) store: Arc<Store>,
     pub(crate) repair: RepairState,
     pub(crate) space_reports: Mutex<SpaceReports>,
+    pub(crate) timer_room: Mutex<TimerRoom>,
+    /// On the leader, the tubes whose scheduled runs wait for room, with the boot times since when they do.
+    pub(crate) held_runs: Mutex<BTreeMap<TubeName, Duration>>,
     pub(crate) known: Mutex<KnownFindings>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,

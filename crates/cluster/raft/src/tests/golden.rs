@@ -77,6 +77,7 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("returned", batch(vec![Part::Returned])),
         ("steps of a transfer", steps_of_a_transfer()),
         ("delete by a named operator", conditional_delete(Some("ann"))),
+        ("hold timers", batch(vec![Part::HoldTimers { waiting_jobs_max: 300 }])),
         ("locked out", batch(vec![Part::LockedOut])),
         (
             "end of overruns",

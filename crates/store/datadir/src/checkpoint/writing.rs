@@ -34,6 +34,7 @@ use crate::log_format::kept_bytes_max;
 use crate::snapshot_source::{RunsToSend, Transfers};
 use crate::space::due::{CheckpointLimits, Due, LogRoom, Usage};
 use crate::space::gauges::OwnedSpace;
+use crate::space::recent::Recent;
 use crate::state::{SharedState, State};
 
 /// A checkpoint that is wanted by another member is replaced only if that saves so many bytes.
@@ -44,9 +45,6 @@ const REST: Duration = Duration::from_millis(500);
 
 /// The log gets this part of a short segment at a time from the spares.
 const LOAN_PART: u64 = 4;
-
-/// The recent ops are counted over this time.
-const RECENT: Duration = Duration::from_secs(10);
 
 /// A log that still waits for space after so many checks will not get any without this checkpoint.
 const LOG_CHECKS_MAX: u32 = 3;
@@ -150,8 +148,9 @@ pub(crate) struct Checkpointer {
 pub(crate) struct Pacing {
     /// When the last checkpoint has ended.
     made_at: Duration,
-    /// When the ops were last counted, [`State::applied_ops`] then, and their number in the period before.
-    counted: Option<(Duration, u64, u64)>,
+    /// [`State::applied_ops`], and the bytes of the log.
+    ops: Recent,
+    log_bytes: Recent,
     /// Whether the last attempt has found the disk full.
     was_full: bool,
     /// The segment in which the log was when it last got space of the spares.
@@ -161,15 +160,9 @@ pub(crate) struct Pacing {
 }
 
 impl Pacing {
-    pub(crate) fn count(&mut self, applied_ops: u64, now: Duration) {
-        let (at, ops, before) = self.counted.get_or_insert((now, applied_ops, u64::MAX));
-        if now >= *at + RECENT {
-            (*at, *ops, *before) = (now, applied_ops, applied_ops - *ops);
-        }
-    }
-
-    fn recent_ops(&self, applied_ops: u64) -> u64 {
-        self.counted.map_or(u64::MAX, |(_, ops, before)| before.saturating_add(applied_ops - ops))
+    pub(crate) fn count(&mut self, applied_ops: u64, log_bytes: u64, now: Duration) {
+        self.ops.count(applied_ops, now);
+        self.log_bytes.count(log_bytes, now);
     }
 }
 
@@ -214,7 +207,8 @@ impl Checkpointer {
             lacks_fallback: newest
                 .is_some_and(|it| log.purged.is_some_and(|to| to.index >= it.index)),
             has_failed: state.checkpoint_failure().is_some(),
-            recent_ops: self.pacing.recent_ops(ops),
+            recent_ops: self.pacing.ops.growth(ops),
+            recent_log_bytes: self.pacing.log_bytes.growth(log.bytes_written),
         };
         usage.due(self.limits)
     }

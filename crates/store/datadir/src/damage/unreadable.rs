@@ -1,6 +1,7 @@
 //! Remembers the jobs whose bodies this member cannot read, and what has become of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,8 +15,8 @@ use beanpole_system::disk::replace_file;
 
 const FILE: &str = "unreadable";
 
-/// The most jobs that are remembered. A file with more unreadable bodies is replaced by another member's copy.
-pub(crate) const JOBS_MAX: usize = 1000;
+/// The most jobs that are remembered. Their list fits into a small file.
+pub(crate) const JOBS_MAX: usize = 100_000;
 
 /// How long readers wait for the first attempt to get a body. All clients of this member wait meanwhile.
 const AWAITED_MAX: Duration = Duration::from_secs(1);
@@ -33,12 +34,21 @@ pub enum Standing {
     Found,
 }
 
+impl Standing {
+    /// Whether the job has been buried, or is about to be.
+    pub fn is_set_aside(self) -> bool {
+        matches!(self, Self::Lost | Self::Found)
+    }
+}
+
 /// The jobs with unreadable bodies. They outlast a restart.
 pub struct UnreadableJobs {
     files: DataFiles,
     jobs: Mutex<BTreeMap<JobId, Standing>>,
     /// What the file has. It is locked during a write, for which readers of `jobs` must not wait.
     saved: Mutex<BTreeMap<JobId, Standing>>,
+    /// Those that are new, or that a reader has missed again, since [`Self::take_urgent`].
+    urgent: Mutex<BTreeSet<JobId>>,
     added: Notify,
     /// The time since boot until which readers wait for the new jobs.
     awaited_until: Mutex<Duration>,
@@ -50,6 +60,9 @@ impl UnreadableJobs {
         Self {
             files,
             saved: Mutex::new(jobs.clone()),
+            urgent: Mutex::new(
+                jobs.iter().filter(|it| !it.1.is_set_aside()).map(|it| *it.0).collect(),
+            ),
             jobs: Mutex::new(jobs),
             added: Notify::new(),
             awaited_until: Mutex::default(),
@@ -59,6 +72,26 @@ impl UnreadableJobs {
     /// All of them.
     pub fn all(&self) -> BTreeMap<JobId, Standing> {
         self.jobs.lock().clone()
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.jobs.lock().is_empty()
+    }
+
+    /// What has become of a job, if it is one of them.
+    pub fn standing(&self, job: JobId) -> Option<Standing> {
+        self.jobs.lock().get(&job).copied()
+    }
+
+    /// Up to `count` of them after `job`, by id.
+    pub fn after(&self, job: JobId, count: usize) -> Vec<JobId> {
+        self.jobs.lock().range((Excluded(job), Unbounded)).take(count).map(|it| *it.0).collect()
+    }
+
+    /// Those that are new, or that a reader has missed again, since the last call.
+    pub fn take_urgent(&self) -> BTreeSet<JobId> {
+        std::mem::take(&mut self.urgent.lock())
     }
 
     /// Records what has become of a job; `None` forgets it.
@@ -79,16 +112,17 @@ impl UnreadableJobs {
     pub(crate) fn add(&self, job: JobId) -> bool {
         let mut jobs = self.jobs.lock();
         if jobs.get(&job).is_some_and(|it| *it != Standing::Found) {
+            self.urgent.lock().insert(job);
             return true;
         }
         if jobs.len() >= JOBS_MAX {
-            let is_set_aside = |it: &Standing| matches!(it, Standing::Lost | Standing::Found);
-            let Some((&oldest, _)) = jobs.iter().find(|(_, it)| is_set_aside(it)) else {
+            let Some((&oldest, _)) = jobs.iter().find(|(_, it)| it.is_set_aside()) else {
                 return false;
             };
             jobs.remove(&oldest);
         }
         jobs.insert(job, Standing::New);
+        self.urgent.lock().insert(job);
         *self.awaited_until.lock() = since_boot() + AWAITED_MAX;
         self.added.notify_one();
         true

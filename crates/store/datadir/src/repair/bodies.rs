@@ -12,6 +12,9 @@ use beanpole_queue::{Body, Job, JobId};
 use beanpole_system::offload;
 use beanpole_wal::error::StorageError;
 
+/// Each body from another member costs a round trip and an fsync.
+const FETCHED_BODIES_MAX: usize = 1000;
+
 /// The place of one job's body in a run file.
 pub struct BodyPlace {
     at: BodyPointer,
@@ -28,14 +31,16 @@ impl Store {
         Some(BodyPlace { at, bodies, damage: Arc::clone(self.damage()?) })
     }
 
-    /// Adds the damaged bodies of a run file to the unreadable jobs, and returns their ids. `None` if more than bodies
-    /// is damaged, or too many are.
-    pub async fn list_unreadable(&self, file: DataFile) -> Option<Vec<JobId>> {
+    /// Adds the damaged bodies of a run file to the unreadable jobs, as far as there is room, and returns their ids. `None`
+    /// if more than bodies is damaged, or if there are so many that another member's copy is the quicker repair.
+    pub async fn list_unreadable(&self, file: DataFile, has_peers: bool) -> Option<Vec<JobId>> {
         let DataFile::Run(uid) = file else { return None };
         let bodies = self.cold()?.with(|set| set.bodies_of(RunUid(uid)))?;
-        let ids = offload::blocking(move || bodies.unreadable(JOBS_MAX)).await.ok()?;
-        let (ids, jobs) = (Vec::from_iter(ids.into_iter().map(JobId)), &self.damage()?.unreadable);
-        (ids.len() < JOBS_MAX && ids.iter().all(|id| jobs.add(*id))).then_some(ids)
+        let limit = if has_peers { FETCHED_BODIES_MAX } else { JOBS_MAX };
+        let ids = offload::blocking(move || bodies.unreadable(limit)).await.ok()?;
+        let jobs = &self.damage()?.unreadable;
+        let is_too_many = has_peers && ids.len() == limit;
+        (!is_too_many).then(|| ids.into_iter().map(JobId).take_while(|id| jobs.add(*id)).collect())
     }
 
     /// Has the jobs of a damaged run file moved to new ones. Call it until the queue no longer needs the file, because a

@@ -18,8 +18,10 @@ const AWAITED_BYTES_MIN: u64 = 32 << 20;
 /// The space of a burst is given back when so many bytes are obsolete, and twice as many as the jobs have.
 const OBSOLETE_BYTES_MIN: u64 = 64 << 20;
 
-/// The burst is over when there was recently less than one op for so many obsolete bytes.
-const OBSOLETE_BYTES_PER_OP: u64 = 64 << 10;
+/// The burst is over when there was recently less than one op for so many obsolete bytes, and the log has written less than
+/// this part of them. So a load that goes on would need minutes to use that space again.
+const OBSOLETE_BYTES_PER_OP: u64 = 4 << 10;
+const OBSOLETE_PER_WRITTEN: u64 = 4;
 
 /// A checkpoint is due when one of these limits is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,8 @@ pub(crate) struct Usage {
     pub unneeded_log_bytes: u64,
     /// The cost of the entries of the last ten seconds or more, in ops.
     pub recent_ops: u64,
+    /// What the log has written in that time, bytes.
+    pub recent_log_bytes: u64,
     /// The space left for puts, bytes.
     pub left_bytes: u64,
     /// Puts are refused for want of space.
@@ -136,7 +140,8 @@ impl Usage {
         let helps_puts = self.is_short && freed >= FREED_BYTES_MIN;
         let obsolete = self.unneeded_log_bytes + replaced + self.unlisted_bytes;
         let give_back = obsolete >= OBSOLETE_BYTES_MIN.max(2 * (self.state_bytes + self.run_bytes))
-            && self.recent_ops < obsolete / OBSOLETE_BYTES_PER_OP;
+            && self.recent_ops < obsolete / OBSOLETE_BYTES_PER_OP
+            && self.recent_log_bytes < obsolete / OBSOLETE_PER_WRITTEN;
         let restores_fallback =
             self.lacks_fallback && self.log_room == LogRoom::Ample && self.left_bytes > 0;
         let is_useful = helps_puts || give_back || restores_fallback;
@@ -168,7 +173,7 @@ mod tests {
             log_bytes: 300 * MIB,
             new_log_bytes: 100 * MIB,
             unneeded_log_bytes: 300 * MIB,
-            recent_ops: 10_000,
+            recent_ops: 1_000_000,
             new_ops: 1000,
             has_new_entry: true,
             newest_bytes: Some(10 * MIB),
@@ -204,6 +209,12 @@ mod tests {
             ("but not for such a budget", Usage { memory_bytes: 600 * MIB, ..evicted }, nothing),
             ("the newest has no fallback", Usage { lacks_fallback: true, ..calm }, due),
             ("a burst is over", drained, Due { give_back: true, ..due }),
+            (
+                "200 jobs a second go on",
+                Usage { recent_ops: 24_000, ..drained },
+                Due { give_back: true, ..due },
+            ),
+            ("large jobs go on", Usage { recent_log_bytes: 100 * MIB, ..drained }, nothing),
             ("its jobs are still there", Usage { run_bytes: 200 * MIB, ..drained }, nothing),
         ]);
     }

@@ -37,6 +37,8 @@ const REPORTED_SECONDS: u64 = 90;
 pub(crate) struct Measured {
     /// The free space, according to the file system.
     pub free: u64,
+    /// There is free space, but no file can be created.
+    pub lacks_inodes: bool,
     /// The need that the owned files cover.
     pub capacity: u64,
     /// The need that they can probably be made to cover.
@@ -47,6 +49,12 @@ pub(crate) struct Measured {
     pub length_max: u64,
     pub files: OwnedFiles,
     pub log: OwnedLog,
+}
+
+impl Measured {
+    pub(super) fn free_for_new_files(&self) -> u64 {
+        if self.lacks_inodes { 0 } else { self.free }
+    }
 }
 
 /// The space of a data directory, as the keeper, the checkpoints and the puts share it.
@@ -73,6 +81,8 @@ pub(crate) struct OwnedSpace {
     /// The boot time until which the last refusal is reported, seconds.
     reported_until: AtomicU64,
     refuses_recalls: AtomicBool,
+    /// The memory that all cold jobs would take, while none could be evicted again; otherwise 0.
+    stranded_bytes: AtomicU64,
     /// What the last round of the upkeep has decided.
     due: Mutex<Due>,
 }
@@ -103,6 +113,7 @@ impl OwnedSpace {
             had_refused: AtomicBool::new(false),
             reported_until: AtomicU64::new(0),
             refuses_recalls: AtomicBool::new(false),
+            stranded_bytes: AtomicU64::new(0),
             due: Mutex::default(),
         }
     }
@@ -191,6 +202,10 @@ impl OwnedSpace {
         }
     }
 
+    pub(super) fn set_stranded_bytes(&self, bytes: u64) {
+        self.stranded_bytes.store(bytes, Relaxed);
+    }
+
     pub(super) fn due(&self) -> Due {
         *self.due.lock()
     }
@@ -266,6 +281,20 @@ impl StorageGauges {
     /// that, and cannot leave again while the disk is full.
     pub fn refuses_recalls(&self) -> bool {
         self.space.as_ref().is_some_and(|space| space.refuses_recalls.load(Relaxed))
+    }
+
+    /// True if timers must not bring all due jobs into memory, because those would neither fit there nor leave it again.
+    pub fn lacks_room_for_timers(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| {
+            let (stranded, memory) = (space.stranded_bytes.load(Relaxed), &space.memory);
+            let needed = stranded + memory.hot.used() + memory.sealed.used();
+            stranded > 0 && needed > memory.scarcity.scale(memory.jobs_limit())
+        })
+    }
+
+    /// True if the disk has free space, but no inodes for new files.
+    pub fn lacks_inodes(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.measured().lacks_inodes)
     }
 
     /// True if tubes and sessions are about to outgrow the owned files. The first thousands never do, because the need has

@@ -35,6 +35,15 @@ const COLD_JOB_MEMORY_BYTES: u64 = 320;
 /// Even if the job memory is overfull, workers may bring back this part of it, because a start can leave it so.
 const RECALLED_PART: u64 = 8;
 
+/// With less free space, run files count as impossible. Timers can fill it before all members have heard of that, bytes.
+const RUN_SPACE_MIN: u64 = 32 << 20;
+
+/// They count as impossible for this long afterwards, because another program may take the space again.
+const RUN_SHORTAGE_LIFE: Duration = Duration::from_secs(10);
+
+/// The memory of a job whose body is in a run file, with a failure record. It is an upper estimate, bytes.
+const FAILED_JOB_MEMORY_BYTES: u64 = 512;
+
 /// Grows and shrinks the owned files.
 pub(crate) struct Keeper {
     space: Arc<OwnedSpace>,
@@ -51,6 +60,7 @@ pub(crate) struct Keeper {
     /// Boot times.
     examined_at: Duration,
     quiet_until: Duration,
+    cannot_evict_until: Duration,
 }
 
 /// The files, for another thread.
@@ -97,12 +107,14 @@ impl Keeper {
             lent_at: None,
             examined_at: Duration::ZERO,
             quiet_until: Duration::ZERO,
+            cannot_evict_until: Duration::ZERO,
         };
         let mut request = keeper.request(state);
         // Nothing is measured yet, which looks like a full disk.
         request.log.is_frugal = false;
         let adjusted = keeper.files.adjust(request, space.measured(), || true);
         keeper.publish(adjusted);
+        keeper.judge_eviction();
         keeper
     }
 
@@ -128,6 +140,7 @@ impl Keeper {
                 let adjust = move || files.adjust(request, last, is_ours);
                 self.publish(offload::blocking(adjust).await);
             }
+            self.judge_eviction();
         }
     }
 
@@ -181,12 +194,26 @@ impl Keeper {
             self.quiet_until = since_boot() + FAILURE_LOG_INTERVAL;
             tracing::warn!("cannot set disk space aside: {}", Chain(&error));
         }
+        if measured.lacks_inodes && !self.space.measured().lacks_inodes {
+            tracing::warn!(target: "beanpole", "the disk has no free inodes, so no file can be created. Delete files of other programs");
+        }
         self.space.set_measured(measured);
         self.cold.with(|set| {
             let kept = self.space.free_min.saturating_add(set.needed_bytes().1);
-            let (free_bytes, spare_bytes) = (measured.free, measured.free.saturating_sub(kept));
-            set.measured(DiskRoom { free_bytes, spare_bytes });
+            let free_bytes = measured.free_for_new_files();
+            set.measured(DiskRoom { free_bytes, spare_bytes: free_bytes.saturating_sub(kept) });
         });
+    }
+
+    /// Tells the gauges how much memory the cold jobs would take for good, if they came back into it.
+    fn judge_eviction(&mut self) {
+        let (now, free) = (since_boot(), self.space.measured().free_for_new_files());
+        if free < RUN_SPACE_MIN || self.cold.with(|set| set.is_out_of_room()) {
+            self.cannot_evict_until = now + RUN_SHORTAGE_LIFE;
+        }
+        let is_short = now < self.cannot_evict_until;
+        let jobs = if is_short { self.cold.with(|set| set.disk_use().records) } else { 0 };
+        self.space.set_stranded_bytes(jobs * FAILED_JOB_MEMORY_BYTES);
     }
 }
 
@@ -233,6 +260,8 @@ impl Files {
     ) -> Result<(Demand, OwnedFiles), StorageError> {
         // If the file system does not tell its free space, a full disk shows by a failed allocation.
         measured.free = self.checkpoints.free_bytes().unwrap_or(u64::MAX).min(UNLIMITED_BYTES);
+        // XFS and ZFS report no inodes whenever they have no space.
+        measured.lacks_inodes = measured.free >= RUN_SPACE_MIN && self.checkpoints.lacks_inodes();
         let available = measured.free.saturating_sub(request.free_min);
         let (demand, files) = (Demand { available, ..request.demand }, self.checkpoints.owned()?);
         measured.capacity = capacity(files);

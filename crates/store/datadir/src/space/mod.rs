@@ -8,4 +8,6 @@ pub(crate) mod due;
 pub(crate) mod gauges;
 pub(crate) mod keeper;
 mod lengths;
+pub(crate) mod own_blocks;
 pub(crate) mod quorum_allowance;
+pub(crate) mod recent;

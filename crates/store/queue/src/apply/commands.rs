@@ -272,7 +272,7 @@ impl Queue {
     ) -> Option<Reply> {
         let id = self.session_of(session);
         let is_worker = self.sessions.get(&id)?.persisted.worker;
-        let is_due = self.deadlines.due(now).is_some();
+        let is_due = self.next_deadline().is_some_and(|at| at <= now);
         // Only the op has the client's scope, so any job of a pool counts.
         let has_job = match tubes {
             None => {

@@ -29,7 +29,8 @@ impl Queue {
             }
             let done = match &mut continuation {
                 Continuation::Kick { session, kick } => {
-                    let done = self.kick_on(kick, work);
+                    // Waiting could block its client for as long as the disk is full.
+                    let done = work.waiting_jobs_max.is_some() || self.kick_on(kick, work);
                     if done {
                         self.answer_kick(*session, kick.kicked, work);
                     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::Reply;
 
+use super::held_timers::TimerCursor;
 use crate::ids::{JobId, LogicalTime, SessionId};
 use crate::level::Level;
 use crate::state::work::Work;
@@ -16,13 +17,14 @@ pub(super) const SAFETY_MARGIN: Duration = Duration::from_secs(1);
 impl Queue {
     /// Fires due timers in deadline order, until only `moves_kept` of the quota is left.
     pub(super) fn fire_due(&mut self, moves_kept: u32, work: &mut Work) {
+        let mut cursor = TimerCursor::new(work.waiting_jobs_max);
         loop {
             self.serve_shaped(moves_kept, work);
             self.watch_heads();
-            let due = self.deadlines.due(self.clock);
+            let due = cursor.firsts(self).into_iter().flatten().find(|(at, _)| *at <= self.clock);
             let Some((at, timer)) = due.filter(|_| work.moves_left > moves_kept) else { return };
             match timer {
-                Timer::Delay(job) => {
+                Timer::Delay(job, _) => {
                     work.spend(1);
                     self.make_ready(job, work);
                 }

@@ -60,7 +60,7 @@ impl Queue {
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level, work),
             // `run_due_work` has handled it, before any timer fired.
-            Part::Returned | Part::LockedOut => {}
+            Part::Returned | Part::LockedOut | Part::HoldTimers { .. } => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
             Part::Credentials(change) => {
                 if let Some(book) = self.credentials.after(change) {

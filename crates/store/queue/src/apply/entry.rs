@@ -112,6 +112,7 @@ impl Queue {
             }
         }
         self.failure_events.drain(..).for_each(|event| observer.failed(&event));
+        self.note_left_timers(work.waiting_jobs_max);
         self.running_digest.end_batch(self.clock, &self.next, &self.totals);
         Some(*quota - work.moves_left)
     }
@@ -125,6 +126,7 @@ impl Queue {
         observer: &mut impl Observer,
     ) {
         self.clock = self.clock.max(batch.now);
+        work.waiting_jobs_max = batch.waiting_jobs_max();
         // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
         let has_bulk = batch
             .parts
@@ -158,7 +160,9 @@ impl Queue {
         }
         let mut cold: Vec<JobId> = Vec::new();
         let mut add = |job: JobId| cold.extend((!self.jobs.contains(&job)).then_some(job));
-        let timers = self.deadlines.all_due(batch.now).take(WORK_QUOTA_JOBS as usize);
+        // Most timers that are due during a hold do not fire.
+        let timers_max = if batch.waiting_jobs_max().is_some() { 0 } else { WORK_QUOTA_JOBS };
+        let timers = self.deadlines.due_recalls(batch.now).take(timers_max as usize);
         timers.filter_map(|timer| self.job_of_timer(timer)).for_each(&mut add);
         for part in &batch.parts {
             if let Part::Ops { ops, .. } = part {
@@ -173,7 +177,7 @@ impl Queue {
     /// The first job that a timer moves, if it may be cold.
     fn job_of_timer(&self, timer: Timer) -> Option<JobId> {
         match timer {
-            Timer::Delay(job) => Some(job),
+            Timer::Delay(job, _) => Some(job),
             Timer::Age(tube) => self.first_ready(tube),
             _ => None,
         }

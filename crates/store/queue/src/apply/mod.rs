@@ -13,6 +13,7 @@ pub(crate) mod dispatch;
 pub(crate) mod early;
 pub(crate) mod entry;
 mod hearing;
+mod held_timers;
 pub(crate) mod keys;
 mod leased;
 mod limits;

@@ -334,13 +334,8 @@ impl Queue {
         self.load(id);
         let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
         let tube = self.job(id).tube;
-        let name = &self.tube(tube).persisted.name;
-        // A deleted job must stay in the trash, because elsewhere it could be retried.
-        let must_stay = self.level >= Level::FAILED_TO_GUARDS
-            && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
-        let rules = self.tube(tube).rules.clone().filter(|_| !must_stay);
-        let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
-        if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
+        let to = self.dead_letter_name(tube).cloned().and_then(|name| self.tube_named(&name));
+        if let Some(to) = to.filter(|to| self.takes_dead_letters(*to, tube)) {
             self.change_tube(id, to);
             self.renew_deliveries(id);
             let fate = Fate::MovedTo(self.tube(to).persisted.name.clone());
@@ -353,6 +348,20 @@ impl Queue {
             self.record_failure(id, earlier, failure, Fate::Buried);
         }
         self.serve_next(tube, work);
+    }
+
+    /// The dead-letter tube that the rules name, unless the jobs have to stay where they are.
+    pub(super) fn dead_letter_name(&self, id: TubeId) -> Option<&TubeName> {
+        let tube = self.tube(id);
+        let name = &tube.persisted.name;
+        // A deleted job must stay in the trash, because elsewhere it could be retried.
+        let must_stay = self.level >= Level::FAILED_TO_GUARDS
+            && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
+        tube.rules.as_ref()?.failed_to().filter(|_| !must_stay)
+    }
+
+    pub(super) fn takes_dead_letters(&self, to: TubeId, from: TubeId) -> bool {
+        to != from && !self.tube(to).has_max_jobs()
     }
 
     /// Resets the failures, the deliveries and the age of a kicked job, if its tube's rules use them.

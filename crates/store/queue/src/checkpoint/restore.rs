@@ -291,7 +291,7 @@ impl Queue {
             places.counts.delayed += cold[Order::Delayed].count;
             places.counts.buried += cold[Order::Buried].count;
             if let Some((until, job)) = cold[Order::Delayed].first {
-                places.deadlines.add(LogicalTime(until), Timer::Delay(job));
+                places.deadlines.add(LogicalTime(until), Timer::Delay(job, id));
             }
             if cold[Order::Ready].first.is_some() {
                 self.cold_heads.insert(id, self.clock);

@@ -258,8 +258,7 @@ impl Places<'_> {
                 held
             }
             JobState::Delayed { until } => {
-                self.tube.delayed.insert((until, id));
-                self.deadlines.add(until, Timer::Delay(id));
+                self.change_delayed(|tube| _ = tube.delayed.insert((until, id)));
                 self.tube.delayed.len()
             }
             JobState::Buried { sequence } => {
@@ -290,8 +289,7 @@ impl Places<'_> {
                 held
             }
             JobState::Delayed { until } => {
-                self.tube.delayed.remove(&(until, id));
-                self.deadlines.remove(until, Timer::Delay(id));
+                self.change_delayed(|tube| _ = tube.delayed.remove(&(until, id)));
                 self.tube.delayed.len()
             }
             JobState::Buried { sequence } => {
@@ -330,17 +328,24 @@ impl Places<'_> {
         self.tube.overdue = Some(overdue);
     }
 
-    /// Sets the first cold job of an order. Only the first cold delayed job has a timer, because no
-    /// other is due before it.
+    /// Sets the first cold job of an order.
     pub(super) fn set_cold_first(&mut self, order: Order, first: Option<Place>) {
-        let earlier = std::mem::replace(&mut self.tube.cold[order].first, first);
-        if order == Order::Delayed {
-            if let Some((until, id)) = earlier {
-                self.deadlines.remove(LogicalTime(until), Timer::Delay(id));
-            }
-            if let Some((until, id)) = first {
-                self.deadlines.add(LogicalTime(until), Timer::Delay(id));
-            }
+        self.change_delayed(|tube| tube.cold[order].first = first);
+    }
+
+    /// Runs a change that may affect the tube's first delayed job. Only that job has a timer, whether it is hot or cold.
+    fn change_delayed(&mut self, change: impl FnOnce(&mut Tube)) {
+        let before = self.tube.first(Order::Delayed);
+        change(self.tube);
+        let after = self.tube.first(Order::Delayed);
+        if before == after {
+            return;
+        }
+        if let Some((until, job)) = before {
+            self.deadlines.remove(LogicalTime(until), Timer::Delay(job, self.id));
+        }
+        if let Some((until, job)) = after {
+            self.deadlines.add(LogicalTime(until), Timer::Delay(job, self.id));
         }
     }
 }

@@ -17,7 +17,7 @@
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
 //! | 6 | the rules `overrun` and `share`; `EndOverruns` |
 //! | 7 | a silent client keeps its jobs until their TTR; `Disconnect`, `GiveBack`, `DetachSessions` and `OperatorAction::Release`; rules are inherited one by one, can be `off`, and imply `overrun`; the rule `max_deliveries`; pools share their workers' time; a keyed put can say since when it has waited; checkpoints record the bytes of cold jobs; `PauseNew` and `RaiseIds`; no rule applies to the trash; a burial records its time and its worker |
-//! | 8 | members forward no twin requests |
+//! | 8 | members forward no twin requests; `HoldTimers` |
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,9 @@ impl Level {
 
     /// Members forward operators' requests with all their fields, instead of as the twin requests that 0.7.0 needs.
     pub const REQUEST_FIELDS: Self = Self(8);
+
+    /// The leader can hold the timers that bring cold jobs into memory.
+    pub const HELD_TIMERS: Self = Self(8);
 
     /// Silence takes no job before its TTR, and an operator can.
     pub(crate) const HOLDING_RULE: Self = Self(7);

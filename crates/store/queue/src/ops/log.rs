@@ -173,6 +173,12 @@ pub enum Part {
         /// The member.
         member: MemberId,
     },
+    /// A member has no room for the cold jobs that timers would bring into memory. In this entry, a long `kick` ends early,
+    /// and most delays and expiries wait.
+    HoldTimers {
+        /// One fires only if it puts its job among fewer than so many ready or buried ones.
+        waiting_jobs_max: u32,
+    },
 }
 
 impl Part {
@@ -206,6 +212,7 @@ impl Part {
             Self::Credentials(change) => change.level(),
             Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
             Self::OperatorBy { .. } => Level::NAMED_OPERATORS,
+            Self::HoldTimers { .. } => Level::HELD_TIMERS,
             Self::LockedOut => Level::LOCKOUTS,
             Self::EndOverruns { .. } => Level::OVERRUNS,
             _ => Level::FIRST,

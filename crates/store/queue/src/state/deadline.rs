@@ -8,8 +8,8 @@ use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 /// waits end, so that a job that is due together with a timeout still finds its waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// A delayed job becomes ready.
-    Delay(JobId),
+    /// The first delayed job of a tube becomes ready.
+    Delay(JobId, TubeId),
     /// A tube's pause ends.
     Pause(TubeId),
     /// A tube's rate limit allows another delivery, or no longer depends on earlier ones.
@@ -30,14 +30,29 @@ pub(crate) enum Timer {
     Age(TubeId),
 }
 
+/// Timers in the order in which they fire.
+pub(crate) type Timers = BTreeSet<(LogicalTime, Timer)>;
+
 /// The index of deadlines.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deadlines {
-    others: BTreeSet<(LogicalTime, Timer)>,
+    /// The timers that are never held.
+    pub(crate) others: Timers,
+    /// [`Timer::Delay`].
+    pub(crate) delays: Timers,
     /// [`Timer::Age`]. Those of a backlog lie in the past, and would come before all others until it is gone.
-    ages: BTreeSet<(LogicalTime, Timer)>,
+    pub(crate) ages: Timers,
     /// The tubes that have a [`Timer::Pause`], so that a listing finds them without visiting all others.
     pub(crate) paused: BTreeSet<TubeId>,
+}
+
+/// What the last entry has left of the timers. It is not replicated, so no outcome may depend on it.
+#[derive(Debug, Default)]
+pub(crate) struct LeftTimers {
+    /// If that entry has held timers, the next deadline of the others.
+    pub(crate) beside_held: Option<Option<LogicalTime>>,
+    /// Since when every entry has left a delay or an expiry that was due.
+    pub(crate) behind_since: Option<LogicalTime>,
 }
 
 impl Deadlines {
@@ -58,27 +73,27 @@ impl Deadlines {
     }
 
     pub(crate) fn first(&self) -> Option<(LogicalTime, Timer)> {
-        self.firsts().min()
+        self.others.first().copied().into_iter().chain(self.first_recall()).min()
     }
 
-    /// The timer that fires next at this time.
-    pub(crate) fn due(&self, now: LogicalTime) -> Option<(LogicalTime, Timer)> {
-        self.firsts().find(|(at, _)| *at <= now)
+    /// The first of the timers that may bring a cold job into memory.
+    pub(crate) fn first_recall(&self) -> Option<(LogicalTime, Timer)> {
+        self.delays.first().into_iter().chain(self.ages.first()).min().copied()
     }
 
-    /// The timers that are due at this time.
-    pub(crate) fn all_due(&self, now: LogicalTime) -> impl Iterator<Item = Timer> {
-        let indexes = [&self.others, &self.ages].into_iter();
+    /// All of those that are due at this time.
+    pub(crate) fn due_recalls(&self, now: LogicalTime) -> impl Iterator<Item = Timer> {
+        let indexes = [&self.delays, &self.ages].into_iter();
         indexes
             .flat_map(move |index| index.iter().take_while(move |(at, _)| *at <= now))
             .map(|(_, timer)| *timer)
     }
 
-    fn firsts(&self) -> impl Iterator<Item = (LogicalTime, Timer)> {
-        self.others.first().into_iter().chain(self.ages.first()).copied()
-    }
-
-    fn index(&mut self, timer: Timer) -> &mut BTreeSet<(LogicalTime, Timer)> {
-        if matches!(timer, Timer::Age(_)) { &mut self.ages } else { &mut self.others }
+    fn index(&mut self, timer: Timer) -> &mut Timers {
+        match timer {
+            Timer::Delay(..) => &mut self.delays,
+            Timer::Age(_) => &mut self.ages,
+            _ => &mut self.others,
+        }
     }
 }

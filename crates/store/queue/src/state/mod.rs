@@ -52,7 +52,7 @@ pub(crate) use self::cold::ColdShelves;
 pub use self::cold::{ColdInMemory, ColdJobs, Order, Place, Shelf};
 pub(crate) use self::continuation::{Continuation, ContinuationId, Kick, KickFrom};
 pub(crate) use self::counters::{JobCounts, NextNumbers, PIECE_BYTES, TableCounts, Totals};
-pub(crate) use self::deadline::{Deadlines, Timer};
+pub(crate) use self::deadline::{Deadlines, LeftTimers, Timer, Timers};
 pub(crate) use self::deletion::Deleter;
 pub use self::deletion::Deletion;
 pub(crate) use self::expired_sessions::ExpiredSessions;
@@ -126,6 +126,7 @@ pub struct Queue {
     pub(crate) leases: Leases,
     pub(crate) key_order: KeyOrder,
     pub(crate) deadlines: Deadlines,
+    pub(crate) left_timers: LeftTimers,
     pub(crate) job_counts: JobCounts,
     /// False while the bytes of the tubes lack those of some cold jobs. See `index::bytes`.
     pub(crate) are_bytes_known: bool,
@@ -221,6 +222,7 @@ impl Queue {
             leases: Leases::default(),
             key_order: KeyOrder::new(),
             deadlines: Deadlines::default(),
+            left_timers: LeftTimers::default(),
             job_counts: JobCounts::default(),
             are_bytes_known: true,
             failure_counts: FailureCounts::default(),
@@ -258,9 +260,9 @@ impl Queue {
     }
 
     /// The earliest time at which a timer fires; `None` if there is no timer. It may have passed, if an
-    /// entry had too much to do.
+    /// entry had too much to do. [Held](Self::holds_timers) timers do not count.
     pub fn next_deadline(&self) -> Option<LogicalTime> {
-        self.deadlines.first().map(|(at, _)| at)
+        self.left_timers.beside_held.unwrap_or_else(|| self.deadlines.first().map(|(at, _)| at))
     }
 
     /// Whether another batch should be applied at once, even an empty one: work is left over, or a

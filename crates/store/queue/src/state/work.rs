@@ -29,6 +29,8 @@ const BODY_MOVES_MAX: u64 = WORK_QUOTA_JOBS as u64 / 2 - 1;
 pub(crate) struct Work {
     /// The remaining quota.
     pub(crate) moves_left: u32,
+    /// The limit of the entry's [`HoldTimers`](crate::Part::HoldTimers), if it has one.
+    pub(crate) waiting_jobs_max: Option<u32>,
     /// Outcomes that have not been passed to the observer yet.
     pub(crate) outcomes: Vec<(SessionId, Outcome)>,
     /// The outcomes, by connection, that wait for an unreadable body or behind one. The next step delivers them.

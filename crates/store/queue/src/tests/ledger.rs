@@ -157,6 +157,7 @@ impl Ledger {
             | Part::Limits { .. }
             | Part::Returned
             | Part::LockedOut
+            | Part::HoldTimers { .. }
             | Part::EndOverruns { .. }
             | Part::Level { .. }
             | Part::Rules { .. }

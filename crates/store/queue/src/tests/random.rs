@@ -134,6 +134,10 @@ impl World {
         if self.random.one_in(200) {
             parts.push(Part::Returned);
         }
+        // Holds last for a while, as those of a full disk do.
+        if queue.timer_hold().is_some() && self.random.one_in(20) != queue.holds_timers() {
+            parts.push(Part::HoldTimers { waiting_jobs_max: 1 + self.random.small(2) });
+        }
         if self.random.one_in(60) {
             parts.push(self.rules());
         }

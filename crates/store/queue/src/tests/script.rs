@@ -16,6 +16,8 @@ pub(super) struct Player {
     pub(super) now: LogicalTime,
     /// The members that do not ask at present.
     others: BTreeMap<MemberId, (Incarnation, OpNumber)>,
+    /// What is added to each entry.
+    hold: Option<Part>,
     /// How long jobs have taken.
     pub(super) times: Vec<JobTime>,
     /// The tube of each of those times.
@@ -59,6 +61,7 @@ impl Player {
             last: OpNumber(0),
             now: LogicalTime(5_000_000_000),
             others: BTreeMap::new(),
+            hold: None,
             times: Vec::new(),
             timed_tubes: Vec::new(),
         };
@@ -108,6 +111,11 @@ impl Player {
                 self.apply(vec![Part::Returned])
             }
             ["detach-sessions"] => self.apply(vec![Part::DetachSessions { member }]),
+            ["hold", max] => {
+                let part = |waiting_jobs_max| Part::HoldTimers { waiting_jobs_max };
+                self.hold = max.parse().ok().map(part);
+                self.apply(vec![])
+            }
             ["lockout"] => self.apply(vec![Part::LockedOut]),
             ["level", level] => {
                 let level = Level(u32::try_from(number(level)).expect("32 bits"));
@@ -206,7 +214,8 @@ impl Player {
         Part::Ops { member: self.member, incarnation: self.incarnation, first, ops: ops.into() }
     }
 
-    pub(super) fn apply(&mut self, parts: Vec<Part>) -> String {
+    pub(super) fn apply(&mut self, mut parts: Vec<Part>) -> String {
+        parts.extend(self.hold.clone());
         let mut words = Words::default();
         self.queue.apply(&Batch { now: self.now, parts }, &mut words);
         self.times.append(&mut words.1);

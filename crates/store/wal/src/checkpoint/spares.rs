@@ -51,6 +51,11 @@ impl Checkpoints {
         Ok(OwnedFiles { spares: self.spare_lengths()?, kept })
     }
 
+    /// See [`Disk::lacks_inodes`](beanpole_system::disk::Disk::lacks_inodes).
+    pub fn lacks_inodes(&self) -> bool {
+        self.disk.lacks_inodes(&self.dir)
+    }
+
     /// Sets the length that spares need, bytes. While one is shorter, it is replaced by a longer file of an old checkpoint.
     pub fn set_needed(&self, bytes: u64) {
         self.spares.needed_bytes.store(bytes, Ordering::Relaxed);

@@ -239,6 +239,7 @@ impl Index {
             oldest_segment: self.oldest_segment().unwrap_or(0),
             current_segment: self.segments.back().map_or(0, |segment| segment.number),
             records_written: self.records,
+            bytes_written: self.position,
             segment_bytes: self.segments.iter().map(|segment| segment.bytes).sum(),
             spare_bytes: 0,
             before_current: self.segments.back().and_then(|segment| segment.last_before),

@@ -242,7 +242,8 @@ impl Copy<'_> {
         replay: &Replay,
         needed_bytes: u64,
     ) -> Result<(OpenSegment, u32), StorageError> {
-        let Some((old, found)) = self.old else {
+        let old = self.old.filter(|(_, found)| !self.shared.disk.lacks_checksums(&found.path));
+        let Some((old, found)) = old else {
             return Err(Part::Log.fault(&self.shared.dir, Fault::Full { needed_bytes }));
         };
         let (path, file) = (found.path.clone(), found.open()?);

@@ -152,10 +152,19 @@ impl Shared {
         None
     }
 
-    /// Whether btrfs copies this file on each write, and there is space for one that it overwrites in place.
+    /// Whether btrfs would treat a new file better. It is worth waiting for space only to get checksums.
     pub(super) fn is_outmoded(&self, path: &Path) -> bool {
-        self.disk.is_still_copied(path)
-            && self.room_bytes() / FILES_MIN >= self.options.segment_bytes_first
+        let has_room = || self.room_bytes() / FILES_MIN >= self.options.segment_bytes_first;
+        self.disk.lacks_checksums(path) || self.disk.is_still_copied(path) && has_room()
+    }
+
+    /// Removes the spares for which btrfs keeps no checksums, although it should.
+    pub(super) fn remove_unchecked_spares(&self) -> Result<(), StorageError> {
+        let mut paths = Vec::from_iter(self.spares.lock().ready.iter().map(|it| it.path.clone()));
+        paths.retain(|path| self.disk.lacks_checksums(path));
+        let is_unchecked = |spare: &mut Spare| paths.contains(&spare.path);
+        let removed = Vec::from_iter(self.spares.lock().ready.extract_if(.., is_unchecked));
+        removed.into_iter().try_for_each(|spare| self.remove_later(spare.path))
     }
 
     fn add_spare(&self, spare: Spare) {

@@ -149,6 +149,8 @@ pub struct WalState {
     pub current_segment: u64,
     /// Records written since the start, of all kinds.
     pub records_written: u64,
+    /// The total size of those records, and of the ones that the start has found.
+    pub bytes_written: u64,
     /// The size of all segments.
     pub segment_bytes: u64,
     /// The size of all spare files, which wait to become segments.

@@ -69,6 +69,19 @@ impl Segments {
         self.0.index.lock().next_sequence()
     }
 
+    /// Stops writing to the files for which btrfs keeps no checksums, if it would for new ones. Blocks.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn keep_checksums(&self) -> Result<(), StorageError> {
+        self.0.remove_unchecked_spares()?;
+        let current = self.0.index.lock().state().current_segment;
+        if self.0.disk.lacks_checksums(&self.0.dir.join(segment::name(current))) {
+            self.retire(current);
+        }
+        Ok(())
+    }
+
     /// Lets a purge remove a damaged segment: further entries go to another one, and its file is not reused. A lost
     /// `hard` is written again then.
     pub fn retire(&self, number: u64) {

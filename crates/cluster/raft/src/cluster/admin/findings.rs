@@ -53,6 +53,10 @@ pub struct MemberHealth {
     pub floor_obstacle: Option<String>,
     /// On the leader, the members that have lost acknowledged entries.
     pub rolled_back: Vec<u64>,
+    /// On the leader, the longest time that a delay, an expiry or a scheduled run has waited.
+    pub timer_lateness: Duration,
+    /// The members for whose sake timers are held.
+    pub without_timer_room: Vec<u64>,
     /// Its damaged files. A member that cannot start reports these too, so `repair_state` describes them.
     pub damage: Vec<Problem>,
 }
@@ -137,6 +141,8 @@ impl Cluster {
             lacks_quorum: self.phase() == PHASE_NO_MAJORITY,
             floor_obstacle: self.floor_obstacle(),
             rolled_back: others.filter(|it| self.leads() && self.rollbacks.contains(*it)).collect(),
+            timer_lateness: self.timer_lateness(),
+            without_timer_room: self.members_without_timer_room().into_iter().collect(),
             damage: self.damage_problems().into_iter().collect(),
         }
     }

@@ -3,7 +3,8 @@
 //! [`ticker`] drives the periodic work. Followers ping the leader in [`pinger`], and all members
 //! probe each other in [`probes`], which also detects a rolled-back data directory. [`clones`]
 //! rejects a second process with a member's identity. [`incarnations`] starts a new incarnation
-//! when this member's sessions have been lost. [`space_reports`] keeps full disks from costing the quorum.
+//! when this member's sessions have been lost. [`space_reports`] keeps full disks from costing the quorum,
+//! and [`timer_reports`] from exhausting the memory.
 
 mod clones;
 pub(super) mod incarnations;
@@ -11,3 +12,4 @@ pub(super) mod pinger;
 pub(super) mod probes;
 mod space_reports;
 pub(super) mod ticker;
+mod timer_reports;

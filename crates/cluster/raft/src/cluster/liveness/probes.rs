@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use super::space_reports::keep_reporting;
+use super::{space_reports, timer_reports};
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Probe, kind};
 use crate::roles::Roles;
@@ -57,7 +57,11 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
 
 async fn stay_in_contact(cluster: Arc<Cluster>, (member, address): (u64, String)) {
     let other = (member, address.as_str());
-    tokio::join!(keep_probing(&cluster, other), keep_reporting(&cluster, other));
+    tokio::join!(
+        keep_probing(&cluster, other),
+        space_reports::keep_reporting(&cluster, other),
+        timer_reports::keep_reporting(&cluster, other)
+    );
 }
 
 async fn keep_probing(cluster: &Cluster, (member, address): (u64, &str)) {

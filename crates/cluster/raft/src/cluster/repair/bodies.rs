@@ -1,6 +1,6 @@
 //! Gets unreadable bodies from other members, and sets aside the jobs whose bodies all of them lack.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest wait for the leader to bury jobs. The next round asks again.
 const BURY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// One pass over the unreadable jobs.
+/// The most jobs that are set aside which one round looks at unasked, to find those that were deleted, kicked or repaired.
+const REVIEWED_JOBS_MAX: usize = 1000;
+
+/// The most jobs that one round names in the log.
+const LOGGED_JOBS_MAX: usize = 20;
+
+/// One pass over some of the unreadable jobs.
 struct Round<'a> {
     cluster: &'a Arc<Cluster>,
     damage: &'a Damage,
@@ -38,6 +44,8 @@ struct Round<'a> {
     links: BTreeMap<u64, Option<RepairLink>>,
     /// The lost jobs that are not buried yet.
     lost: Vec<u64>,
+    /// The number of new jobs so far.
+    new_jobs: usize,
 }
 
 /// Runs until cancelled.
@@ -60,39 +68,68 @@ async fn keep_burying(cluster: &Arc<Cluster>, mut lost: watch::Receiver<Vec<u64>
 }
 
 async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, lost: &watch::Sender<Vec<u64>>) {
-    let mut retry_at = Duration::ZERO;
+    let jobs = &damage.unreadable;
+    let (mut review_at, mut retry_at) = (Duration::ZERO, Duration::ZERO);
+    // The last job that was reviewed, and whether the present pass over all of them tries their bodies again.
+    let (mut reviewed, mut is_retry) = (JobId(0), false);
+    let mut unsettled = BTreeSet::new();
     loop {
         // Until then, a job may be missing only because the log is not replayed.
         cluster.replica.opened().await;
-        let is_retry = since_boot() >= retry_at;
-        if is_retry {
-            retry_at = since_boot() + RETRY_INTERVAL;
+        let (now, mut chosen) = (since_boot(), jobs.take_urgent());
+        let is_review = now >= review_at;
+        if is_review {
+            review_at = now + ROUND_INTERVAL;
+            if reviewed == JobId(0) {
+                is_retry = now >= retry_at;
+                retry_at = if is_retry { now + RETRY_INTERVAL } else { retry_at };
+            }
+            let slice = jobs.after(reviewed, REVIEWED_JOBS_MAX);
+            reviewed = slice.get(REVIEWED_JOBS_MAX - 1).copied().unwrap_or(JobId(0));
+            chosen.extend(slice.into_iter().chain(std::mem::take(&mut unsettled)));
         }
-        let round = Round { cluster, damage, is_retry, links: BTreeMap::new(), lost: Vec::new() };
-        lost.send_replace(round.run().await);
-        match damage.unreadable.all().is_empty() {
-            true => damage.unreadable.added().await,
-            false => drop(timeout(ROUND_INTERVAL, damage.unreadable.added()).await),
+        let (links, is_retry) = (BTreeMap::new(), is_retry && is_review);
+        let round = Round { cluster, damage, is_retry, links, lost: Vec::new(), new_jobs: 0 };
+        let to_bury = round.run(&chosen).await;
+        unsettled.extend(to_bury.iter().copied().map(JobId));
+        unsettled.extend(chosen.iter().filter(|it| jobs.standing(**it) == Some(Standing::Wanted)));
+        if !to_bury.is_empty() {
+            lost.send_replace(to_bury);
+        }
+        // The whole list is written, so that is not done for each job that a worker finds.
+        if is_review || jobs.is_empty() {
+            cluster.store.save_unreadable().await;
+        }
+        match jobs.is_empty() {
+            true => jobs.added().await,
+            false => drop(timeout(review_at.saturating_sub(since_boot()), jobs.added()).await),
         }
     }
 }
 
 impl Round<'_> {
     /// Returns the jobs that have to be buried.
-    async fn run(mut self) -> Vec<u64> {
-        let mut jobs = Vec::from_iter(self.damage.unreadable.all());
+    async fn run(mut self, chosen: &BTreeSet<JobId>) -> Vec<u64> {
+        let unreadable = &self.damage.unreadable;
+        let with_standing = |job: &JobId| Some((*job, unreadable.standing(*job)?));
+        let mut jobs = Vec::from_iter(chosen.iter().filter_map(with_standing));
         // Clients wait for the new ones.
         jobs.sort_by_key(|(_, standing)| *standing != Standing::New);
-        for (job, before) in &jobs {
-            let after = self.settle(*job, *before).await;
-            self.damage.unreadable.set(*job, after);
-            if after == Some(Standing::Lost) && *before != Standing::Lost {
+        let mut set_aside = 0;
+        for (job, before) in jobs {
+            self.new_jobs += usize::from(before == Standing::New);
+            let after = self.settle(job, before).await;
+            unreadable.set(job, after);
+            if after == Some(Standing::Lost) && before != Standing::Lost {
                 reached("job set aside");
-                tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/operate/damage.md", job.0);
+                set_aside += 1;
+                if set_aside <= LOGGED_JOBS_MAX {
+                    tracing::error!(target: "beanpole", "no member can read job {}: setting it aside. See docs/operate/damage.md", job.0);
+                }
             }
         }
-        if !jobs.is_empty() {
-            self.cluster.store.save_unreadable().await;
+        if let more @ 1.. = set_aside.saturating_sub(LOGGED_JOBS_MAX) {
+            tracing::error!(target: "beanpole", "no member can read {more} more jobs: setting them aside");
         }
         self.lost
     }
@@ -106,7 +143,7 @@ impl Round<'_> {
             let stats = state.queue.stats_of_job(id, &job, state.queue.now());
             Some((cluster.store.body_place(&job), stats.state == JobStateName::Buried))
         })?;
-        let is_set_aside = is_buried && matches!(before, Standing::Lost | Standing::Found);
+        let is_set_aside = is_buried && before.is_set_aside();
         if is_set_aside && !self.is_retry {
             return Some(before);
         }
@@ -134,7 +171,7 @@ impl Round<'_> {
         before: Standing,
     ) -> Result<(), Standing> {
         let Err(error) = place.verify().await else { return Ok(()) };
-        if before == Standing::New {
+        if before == Standing::New && self.new_jobs <= LOGGED_JOBS_MAX {
             tracing::error!(target: "beanpole", "job {} is unreadable: {}", job.0, Chain(&error));
         }
         // A lack of descriptors passes, and the files of a copy must not change.

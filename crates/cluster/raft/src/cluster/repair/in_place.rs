@@ -38,7 +38,7 @@ pub(super) async fn run(cluster: &Cluster, damage: &Damage, remedy: Remedy, give
         for file in files {
             let jobs = match searched.remove(&file) {
                 Some(jobs) => jobs,
-                None => store.list_unreadable(file).await,
+                None => store.list_unreadable(file, !cluster.others().is_empty()).await,
             };
             let unreadable = damage.unreadable.all();
             let standings: Option<Vec<Standing>> = searched

@@ -29,6 +29,7 @@ use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{LogicalTime, MemberId, Part};
 use beanpole_system::chain::Chain;
+use beanpole_system::clock::since_boot;
 
 /// The most AppendEntries requests per link that are queued for openraft. Each holds at most the
 /// result of one log read.
@@ -298,6 +299,11 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
         kind::SPACE => {
             let report = messages::read(&frame.body).map_err(text)?;
             Ok(messages::bytes(&cluster.answer_space_report(member, report)))
+        }
+        kind::TIMER_ROOM => {
+            let lacks_room = messages::read(&frame.body).map_err(text)?;
+            cluster.timer_room.lock().note(member, lacks_room, since_boot());
+            Ok(Vec::new())
         }
         kind::REPAIR => {
             let request = messages::read(&frame.body).map_err(text)?;

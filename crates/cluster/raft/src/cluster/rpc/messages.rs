@@ -56,6 +56,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const SPACE: u8 = 23;
     /// From level 7, in place of an `APPEND` without entries.
     pub(crate) const HEARTBEAT: u8 = 24;
+    /// From level 8. The body says whether the sender lacks room for the jobs of timers.
+    pub(crate) const TIMER_ROOM: u8 = 25;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }

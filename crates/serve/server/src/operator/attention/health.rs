@@ -1,5 +1,7 @@
 //! The problems of a member's disk, files and quorum.
 
+use std::time::Duration;
+
 use crate::operator::state::Operator;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::rollbacks::explanation;
@@ -10,6 +12,7 @@ use beanpole_raft::MemberHealth;
 const FULL_FIX: &str =
     "free disk space outside of its data directory, enlarge the volume, or let workers finish jobs";
 const BLOCKED_FIX: &str = "free disk space outside of its data directory, or enlarge the volume. Deleting jobs does not help while its log is blocked";
+const INODES_FIX: &str = "delete files outside of its data directory. `df -i` shows the inodes";
 const SNAPSHOT_FIX: &str =
     "free disk space, or empty its data directory and replace it while the others have a quorum";
 const SLOW_FIX: &str =
@@ -19,10 +22,14 @@ const QUORUM_FIX: &str =
 const CHECKPOINT_FIX: &str =
     "check the free space, the permissions of its data directory, and the kernel log";
 
+/// A timer that has waited this long is a problem.
+const LATENESS_MAX: Duration = Duration::from_secs(60);
+
 impl Operator {
     pub(super) fn health_problems(&self, member: u64) -> Vec<Problem> {
         let health = self.member.health();
         let mut problems = Vec::from_iter(self.disk_problem(member, &health));
+        problems.extend(late_timers(&health));
         problems.extend(health.damage);
         for (why, effect) in [
             (health.checkpoint_obstacle, "a checkpoint, so its log keeps growing"),
@@ -50,6 +57,12 @@ impl Operator {
             return Some(ProblemKind::DiskFull.found(text, SNAPSHOT_FIX));
         }
         let (storage, is_blocked) = (&self.server.facts.storage, health.disk == DiskHealth::Full);
+        if storage.lacks_inodes() {
+            let text = format!(
+                "the disk of member {member} has free space but no free inodes, so it refuses puts when its files are full"
+            );
+            return Some(ProblemKind::DiskFull.found(text, INODES_FIX));
+        }
         if is_blocked || !storage.has_room() || storage.keeps_running_out() {
             let text = format!("the disk of member {member} is full, so it refuses puts");
             return Some(
@@ -68,4 +81,21 @@ impl Operator {
         let text = format!("the disk of member {member} is slow: {why}");
         Some(ProblemKind::DiskSlow.found(text, SLOW_FIX))
     }
+}
+
+fn late_timers(health: &MemberHealth) -> Option<Problem> {
+    let mut text =
+        "delayed jobs, expiries or scheduled runs are more than a minute late".to_owned();
+    let members = Vec::from_iter(health.without_timer_room.iter().map(|id| format!("member {id}")));
+    let fix = match members.is_empty() {
+        true => "end the shortage that the other problems name, or let workers finish jobs",
+        false => {
+            text += &format!(
+                ", because their jobs fit neither in the memory nor on the disk of {}",
+                members.join(" and ")
+            );
+            FULL_FIX
+        }
+    };
+    (health.timer_lateness >= LATENESS_MAX).then(|| ProblemKind::LateTimers.found(text, fix))
 }

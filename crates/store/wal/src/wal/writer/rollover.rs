@@ -90,7 +90,8 @@ impl Writer {
             return Ok(Room::Busy);
         }
         let Shared { disk, dir, options, own_hard, .. } = &*self.shared;
-        if Hard::open(&**disk, dir, options.owner).is_err() {
+        let is_lost = Hard::open(&**disk, dir, options.owner).is_err();
+        if is_lost || disk.lacks_checksums(&dir.join(hard::NAME)) {
             match own_hard.recreate(&mut self.hard, &**disk, dir) {
                 Err(error) if is_full(&error) => return Ok(Room::Missing),
                 created => created.context(Part::Log, "create", &dir.join(hard::NAME))?,

@@ -205,6 +205,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("repair", kind::REPAIR),
         ("space", kind::SPACE),
         ("heartbeat", kind::HEARTBEAT),
+        ("timer room", kind::TIMER_ROOM),
     ];
     golden::check(
         "crates/cluster/raft/src/golden/kinds.txt",

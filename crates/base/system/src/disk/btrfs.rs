@@ -1,0 +1,190 @@
+//! Decides which files btrfs overwrites in place.
+//!
+//! A file that is *marked* (`chattr +C`) needs no free space for that. But it has no checksums, without which btrfs cannot
+//! tell a good copy from a stale one, and silently serves either. So files are marked only on a *plain* file system, which
+//! is known to have one device and one copy of the data. A new file is marked if its directory is.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::IFlags;
+
+use super::{Disk, RealDisk, is_full, private, remove_if_there};
+
+const MAGIC: u32 = 0x9123_683e;
+
+/// The depth of the folders in a data directory.
+const DEPTH_MAX: usize = 3;
+
+/// Marks a directory if the file system is plain.
+pub(super) fn mark_if_plain(dir: &Path) {
+    if let Some((opened, flags)) = flags(dir).filter(|(opened, _)| is_plain(opened)) {
+        // Without the mark, the directory is still usable.
+        let _ = rustix::fs::ioctl_setflags(&opened, flags | IFlags::NOCOW);
+    }
+}
+
+/// Whether a file and its directory are marked; `None` if they are not on btrfs.
+pub(super) fn marks(path: &Path) -> Option<(bool, bool)> {
+    let is_marked = |path| flags(path).map(|(_, flags)| flags.contains(IFlags::NOCOW));
+    is_marked(path).zip(path.parent().and_then(is_marked))
+}
+
+/// Unless the file system is plain, has the future files of these directories keep their checksums.
+///
+/// # Errors
+/// An error of the system.
+pub fn unmark_unless_plain(dirs: &[PathBuf]) -> io::Result<()> {
+    let marked = dirs.iter().filter_map(|dir| flags(dir)).filter(|it| it.1.contains(IFlags::NOCOW));
+    let marked: Vec<(File, IFlags)> = marked.collect();
+    match marked.first() {
+        Some((first, _)) if !is_plain(first) => marked.iter().try_for_each(unmark),
+        _ => Ok(()),
+    }
+}
+
+/// Unless the file system is plain, unmarks `dir`, and replaces the marked files among and below its entries `names` by
+/// copies. Nothing may have them open. A file for whose copy there is no space stays as it is. Returns the numbers of
+/// the files that were replaced, and of those that stay.
+///
+/// # Errors
+/// An error of the system, except that the disk is full.
+pub fn restore_checksums(dir: &Path, names: &[&str]) -> io::Result<(usize, usize)> {
+    let Some(opened) = flags(dir).filter(|(opened, _)| !is_plain(opened)) else {
+        return Ok((0, 0));
+    };
+    unmark(&opened)?;
+    let mut marked = Vec::new();
+    names.iter().try_for_each(|name| find_marked(&dir.join(name), DEPTH_MAX, &mut marked))?;
+    let mut staying = 0;
+    for path in &marked {
+        match replace_by_copy(path) {
+            Err(error) if is_full(&error) => staying += 1,
+            replaced => replaced?,
+        }
+    }
+    Ok((marked.len() - staying, staying))
+}
+
+/// Unmarks the directories at and below `path`, and adds the marked files.
+fn find_marked(path: &Path, depth: usize, marked: &mut Vec<PathBuf>) -> io::Result<()> {
+    if path.is_dir() && depth > 0 {
+        unmark_unless_plain(&[path.to_owned()])?;
+        for entry in fs::read_dir(path)? {
+            find_marked(&entry?.path(), depth - 1, marked)?;
+        }
+    } else if path.is_file() && !path.is_symlink() && marks(path) == Some((true, false)) {
+        marked.push(path.to_owned());
+    }
+    Ok(())
+}
+
+/// Only an empty file can lose its mark. A crash leaves the old file or the copy, and perhaps a draft that the next
+/// attempt replaces.
+fn replace_by_copy(path: &Path) -> io::Result<()> {
+    let draft = path.with_file_name("checksummed.new");
+    remove_if_there(&RealDisk, &draft)?;
+    let copy = || {
+        let (mut old, mut new) =
+            (File::open(path)?, private().write(true).create_new(true).open(&draft)?);
+        let metadata = old.metadata()?;
+        io::copy(&mut old, &mut new)?;
+        new.set_permissions(metadata.permissions())?;
+        if rustix::process::geteuid().is_root() {
+            fchown(&new, Some(metadata.uid()), Some(metadata.gid()))?;
+        }
+        new.sync_all()?;
+        fs::rename(&draft, path)
+    };
+    copy().inspect_err(|_| drop(fs::remove_file(&draft)))?;
+    RealDisk.sync_dir(path.parent().unwrap_or(path))
+}
+
+fn unmark((opened, flags): &(File, IFlags)) -> io::Result<()> {
+    match flags.contains(IFlags::NOCOW) {
+        true => Ok(rustix::fs::ioctl_setflags(opened, *flags - IFlags::NOCOW)?),
+        false => Ok(()),
+    }
+}
+
+/// The open file or directory and its attributes, if it is on btrfs.
+fn flags(path: &Path) -> Option<(File, IFlags)> {
+    rustix::fs::statfs(path).ok().filter(|found| found.f_type as u32 == MAGIC)?;
+    let file = File::open(path).ok()?;
+    rustix::fs::ioctl_getflags(&file).ok().map(|flags| (file, flags))
+}
+
+/// Also true with the mount option `nodatacow`, which marks all files anyway.
+fn is_plain(opened: &File) -> bool {
+    source_and_options(opened).is_some_and(|(source, options)| {
+        options.split(',').any(|option| option == "nodatacow")
+            || has_one_copy_on(Path::new("/sys/fs/btrfs"), &source)
+    })
+}
+
+/// The device and the options of the mount that has this file.
+fn source_and_options(opened: &File) -> Option<(String, String)> {
+    let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", opened.as_raw_fd())).ok()?;
+    let id = format!("{} ", info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim());
+    let mut lines = BufReader::new(File::open("/proc/self/mountinfo").ok()?).split(b'\n');
+    let line = lines.find_map(|line| line.ok().filter(|line| line.starts_with(id.as_bytes())))?;
+    let line = String::from_utf8_lossy(&line);
+    let mut fields = line.split_once(" - ")?.1.split(' ').skip(1).map(str::to_owned);
+    fields.next().zip(fields.next())
+}
+
+/// Whether `sysfs` shows a file system with only the device `source`, which has one copy of the data. It goes by the
+/// name, because a service or a container does not see the device itself.
+fn has_one_copy_on(sysfs: &Path, source: &str) -> bool {
+    let names = |dir: PathBuf| RealDisk.list(&dir).unwrap_or_default();
+    let wanted = source.rsplit('/').next();
+    names(sysfs.to_owned()).into_iter().map(|uuid| sysfs.join(uuid)).any(|dir| {
+        let [device] = &names(dir.join("devices"))[..] else { return false };
+        let mapped = fs::read_to_string(dir.join("devices").join(device).join("dm/name"));
+        let is_source =
+            wanted == Some(device) || wanted == mapped.as_deref().ok().map(str::trim_end);
+        let kinds =
+            ["allocation/data", "allocation/mixed"].map(|kind| names(dir.join(kind))).concat();
+        let is_redundant = |profile: &String| profile == "dup" || profile.starts_with("raid");
+        // This list also has the devices that are missing.
+        let is_alone = names(dir.join("devinfo")).len() <= 1;
+        is_source
+            && is_alone
+            && kinds.iter().any(|it| it == "single")
+            && !kinds.iter().any(is_redundant)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_known_device_with_one_copy_is_plain() {
+        let single = "allocation/data/single";
+        for (source, paths, is_plain) in [
+            ("/dev/sda1", &["devices/sda1", single][..], true),
+            ("/dev/sda1", &["devices/sda1", "allocation/mixed/single"], true),
+            ("/dev/sda1", &["devices/sda1", single, "allocation/metadata/dup"], true),
+            ("/dev/mapper/crypt", &["devices/dm-0", single], true),
+            ("/dev/sda1", &["devices/sda1", "devices/sdb1", single], false),
+            ("/dev/sda1", &["devices/sda1", "devinfo/1", "devinfo/2", single], false),
+            ("/dev/sda1", &["devices/sda1", "allocation/data/dup"], false),
+            ("/dev/sda1", &["devices/sda1", single, "allocation/data/raid1"], false),
+            ("/dev/sda1", &["devices/sda1"], false),
+            ("/dev/root", &["devices/sda1", single], false),
+            ("/dev/sda1", &[], false),
+        ] {
+            let sysfs = tempfile::tempdir().unwrap();
+            let dir = sysfs.path().join("uuid");
+            paths.iter().for_each(|path| fs::create_dir_all(dir.join(path)).unwrap());
+            if fs::create_dir(dir.join("devices/dm-0/dm")).is_ok() {
+                fs::write(dir.join("devices/dm-0/dm/name"), "crypt\n").unwrap();
+            }
+            assert_eq!(has_one_copy_on(sysfs.path(), source), is_plain, "{source} {paths:?}");
+        }
+    }
+}
