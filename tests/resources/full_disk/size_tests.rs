@@ -43,13 +43,14 @@ fn most_of_the_log_is_back_within_a_minute_while_200_jobs_a_second_go_on() {
     let mut server = start(&host.path("data"), "1G");
     let (mut client, body) = (server.connect(), [b'x'; BODY_BYTES]);
     (0..4000).for_each(|_| assert!(client.put("0 0 600", &body).unwrap().starts_with("INSERTED")));
-    // The others stay, with 9 MB.
-    (1..=3850).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
     let log_mib = || {
         let files = std::fs::read_dir(host.path("data/wal")).unwrap().flatten();
         files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20
     };
-    let (peak, began) = (log_mib(), now());
+    let peak = log_mib();
+    // The others stay, with 9 MB.
+    (1..=3850).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    let began = now();
     client.expect("use steady", "USING steady");
     client.expect("watch steady", "WATCHING 2");
     client.expect("ignore default", "WATCHING 1");

@@ -41,15 +41,9 @@ fn a_full_member_that_has_missed_the_timers_falls_behind_until_it_has_space() {
     wait_until("all have the jobs", LONG, || cluster.in_step(3));
     // Otherwise its start would have to write the run files of the last puts again.
     let copy = tempfile::tempdir().unwrap();
-    let backup =
-        format!("backup -b {} --to {}/copy", cluster.data(away).display(), copy.path().display());
-    assert!(
-        std::process::Command::new(cluster.program())
-            .args(backup.split(' '))
-            .status()
-            .unwrap()
-            .success()
-    );
+    let mut backup = std::process::Command::new(cluster.program());
+    backup.args(["backup", "-b"]).arg(cluster.data(away)).arg("--to").arg(copy.path().join("copy"));
+    assert!(backup.output().unwrap().status.success());
     cluster.kill(away);
     cluster.disk(away).unwrap().keep_full().unwrap();
     expire_old(&cluster, leader);
@@ -149,8 +143,7 @@ fn start(members: u8) -> Option<Cluster> {
 }
 
 fn expire_old(cluster: &Cluster, member: usize) {
-    let set =
-        run_to_end(&mut tube_command(&cluster.data(member), &["set", "old", "expire=1s", "--yes"]));
+    let set = run_to_end(&mut tube_command(&cluster.data(member), &["set", "old", "expire=1s"]));
     assert!(set.as_ref().is_some_and(|it| it.code == Some(0)), "{set:?}");
 }
 
