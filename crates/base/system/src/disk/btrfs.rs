@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::IFlags;
+use rustix::io::Errno;
 
 use super::{Disk, RealDisk, is_full, private, remove_if_there};
 
@@ -19,12 +20,12 @@ const MAGIC: u32 = 0x9123_683e;
 /// The depth of the folders in a data directory.
 const DEPTH_MAX: usize = 3;
 
-/// Marks a directory if the file system is plain.
+/// Marks a directory if the file system is plain. Otherwise removes a mark, which it may have inherited.
 pub(super) fn mark_if_plain(dir: &Path) {
-    if let Some((opened, flags)) = flags(dir).filter(|(opened, _)| is_plain(opened)) {
-        // Without the mark, the directory is still usable.
-        let _ = rustix::fs::ioctl_setflags(&opened, flags | IFlags::NOCOW);
-    }
+    let Some((opened, flags)) = flags(dir) else { return };
+    let wanted = if is_plain(&opened) { flags | IFlags::NOCOW } else { flags - IFlags::NOCOW };
+    // Without the mark, the directory is still usable. A server tries again to remove one.
+    let _ = rustix::fs::ioctl_setflags(&opened, wanted);
 }
 
 /// Whether a file and its directory are marked; `None` if they are not on btrfs.
@@ -104,9 +105,13 @@ fn replace_by_copy(path: &Path) -> io::Result<()> {
 }
 
 fn unmark((opened, flags): &(File, IFlags)) -> io::Result<()> {
-    match flags.contains(IFlags::NOCOW) {
-        true => Ok(rustix::fs::ioctl_setflags(opened, *flags - IFlags::NOCOW)?),
-        false => Ok(()),
+    if !flags.contains(IFlags::NOCOW) {
+        return Ok(());
+    }
+    match rustix::fs::ioctl_setflags(opened, *flags - IFlags::NOCOW) {
+        // The top of a volume may belong to root. The jobs are in folders below it.
+        Err(Errno::PERM) => Ok(()),
+        unmarked => Ok(unmarked?),
     }
 }
 
