@@ -34,7 +34,11 @@ fn a_leader_with_space_holds_timers_for_a_full_follower() {
 #[ignore = "release: timers"]
 fn a_full_member_that_has_missed_the_timers_falls_behind_until_it_has_space() {
     let _alone = alone();
-    let Some(mut cluster) = start(3) else { return };
+    // With checkpoints, the leader would purge those entries, and send a snapshot instead.
+    let Some(mut cluster) = start(3, " --checkpoint-log-min 64G --checkpoint-ops-max 1000000000")
+    else {
+        return;
+    };
     let (leader, jobs) = (cluster.leader(), 1_000_000);
     let away = (leader + 1) % 3;
     put(&mut cluster.client(leader), "old", jobs, || 0);
@@ -62,7 +66,7 @@ fn a_full_member_that_has_missed_the_timers_falls_behind_until_it_has_space() {
 #[ignore = "release: timers"]
 fn a_schedule_puts_no_job_behind_another_while_the_disk_is_full() {
     let _alone = alone();
-    let Some(cluster) = start(1) else { return };
+    let Some(cluster) = start(1, "") else { return };
     put(&mut cluster.client(0), "busy", BATCH, || 0);
     cluster.disk(0).unwrap().keep_full().unwrap();
     for tube in ["busy", "idle"] {
@@ -79,7 +83,7 @@ fn a_schedule_puts_no_job_behind_another_while_the_disk_is_full() {
 
 fn on_full_disks(members: u8, choose_full: fn(usize) -> Vec<usize>) {
     let (_alone, jobs) = (alone(), number_from_environment("BEANPOLE_JOBS").unwrap_or(2_000_000));
-    let Some(mut cluster) = start(members) else { return };
+    let Some(mut cluster) = start(members, "") else { return };
     let (leader, began) = (cluster.leader(), now());
     let mut client = cluster.client(leader);
     put(&mut client, "old", jobs, || 0);
@@ -125,10 +129,10 @@ fn on_full_disks(members: u8, choose_full: fn(usize) -> Vec<usize>) {
     );
 }
 
-fn start(members: u8) -> Option<Cluster> {
+fn start(members: u8, more_flags: &str) -> Option<Cluster> {
     let options = ClusterOptions {
         members,
-        flags: ["--memory", "96M"].map(str::to_owned).to_vec(),
+        flags: format!("--memory 96M{more_flags}").split(' ').map(str::to_owned).collect(),
         memory_limit: Some(160 << 20),
         disk_size: Some(3 << 30),
         segment_size: None,
