@@ -166,6 +166,11 @@ check_file-systems() {
     labelled_tests file-systems
 }
 
+check_timers() {
+    use_release
+    labelled_tests timers 4800
+}
+
 check_attention() {
     install_packages prometheus-alertmanager
     use_release

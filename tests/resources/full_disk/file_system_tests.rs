@@ -77,6 +77,25 @@ fn workers_finish_on_a_full_disk_after_a_copy_of_the_directory() {
 
 #[test]
 #[ignore = "release: file-systems"]
+fn a_copy_on_xfs_that_is_too_large_to_unshare_is_a_problem_but_stops_no_put() {
+    let Some(disk) = mount(FileSystem::Xfs, 600 << 20) else { return };
+    let (data, copy) = (disk.path().join("data"), disk.path().join("copy"));
+    let mut server = start(&data, "96M");
+    let (mut client, body) = (server.connect(), [b'x'; 60_000]);
+    (0..1500).for_each(|_| assert!(client.put("0 0 60", &body).unwrap().starts_with("INSERTED")));
+    let other = RealDisk.create(&disk.path().join("other")).unwrap();
+    other.allocate(disk.free_bytes().unwrap().saturating_sub(80 << 20)).unwrap();
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    let status = || run_to_end(&mut cluster_command(&data, &["status"])).unwrap().stdout;
+    wait_until("the status names the copy", PATIENCE, || status().contains("shared with a copy"));
+    assert!(client.put("0 0 60", &body).unwrap().starts_with("INSERTED"));
+    assert!(disk.free_bytes().unwrap() > 20 << 20);
+    fs::remove_dir_all(&copy).unwrap();
+    wait_until("the problem ends", PATIENCE, || !status().contains("shared with a copy"));
+}
+
+#[test]
+#[ignore = "release: file-systems"]
 fn a_lack_of_inodes_is_named_and_workers_go_on() {
     let Some(disk) = mount(FileSystem::Ext4, 1 << 30) else { return };
     let (data, other) = (disk.path().join("data"), disk.path().join("other"));

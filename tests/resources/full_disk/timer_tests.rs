@@ -32,33 +32,40 @@ fn a_leader_with_space_holds_timers_for_a_full_follower() {
 
 #[test]
 #[ignore = "release: timers"]
-fn a_full_member_that_has_missed_the_timers_falls_behind_until_it_has_space() {
+fn a_full_follower_falls_behind_a_bulk_command_until_it_has_space() {
     let _alone = alone();
-    // With checkpoints, the leader would purge those entries, and send a snapshot instead.
-    let Some(mut cluster) = start(3, " --checkpoint-log-min 64G --checkpoint-ops-max 1000000000")
-    else {
-        return;
-    };
-    let (leader, jobs) = (cluster.leader(), 1_000_000);
-    let away = (leader + 1) % 3;
-    put(&mut cluster.client(leader), "old", jobs, || 0);
+    let Some(mut cluster) = start(3) else { return };
+    let (leader, jobs) = (cluster.leader(), 700_000);
+    let full = (leader + 1) % 3;
+    put(&mut cluster.client(leader), "late", jobs, || 86_400);
     wait_until("all have the jobs", LONG, || cluster.in_step(3));
-    // Otherwise its start would have to write the run files of the last puts again.
-    let copy = tempfile::tempdir().unwrap();
-    let mut backup = std::process::Command::new(cluster.program());
-    backup.args(["backup", "-b"]).arg(cluster.data(away)).arg("--to").arg(copy.path().join("copy"));
-    assert!(backup.output().unwrap().status.success());
-    cluster.kill(away);
-    cluster.disk(away).unwrap().keep_full().unwrap();
-    expire_old(&cluster, leader);
-    wait_until("all have expired", LONG, || count(&cluster, leader, "old", "buried") == jobs);
-    cluster.spawn(away);
-    wait_until("it falls behind", LONG, || cluster.log(away).contains("this member falls behind"));
-    std::thread::sleep(Duration::from_secs(20));
+    cluster.disk(full).unwrap().keep_full().unwrap();
+    let mut kick =
+        tube_command(&cluster.data(leader), &["kick", "late", "--state", "delayed", "--yes"]);
+    assert!(kick.output().unwrap().status.success());
+    wait_until("it falls behind", LONG, || cluster.log(full).contains("this member falls behind"));
     put(&mut cluster.client(leader), "other", BATCH, || 0);
     finish(&mut cluster.client(leader), "other", BATCH);
-    cluster.disk(away).unwrap().drain().unwrap();
+    cluster.disk(full).unwrap().drain().unwrap();
     wait_until("it catches up", LONG, || cluster.in_step(3));
+    expect_no_kill(&mut cluster);
+}
+
+#[test]
+#[ignore = "release: timers"]
+fn a_server_starts_on_a_disk_that_was_filled_after_many_jobs_had_expired() {
+    let _alone = alone();
+    let Some(mut cluster) = start(1) else { return };
+    let jobs = 470_000;
+    put(&mut cluster.client(0), "old", jobs, || 0);
+    expire_old(&cluster, 0);
+    wait_until("all have expired", LONG, || count(&cluster, 0, "old", "buried") == jobs);
+    std::thread::sleep(Duration::from_secs(2));
+    cluster.kill(0);
+    cluster.disk(0).unwrap().keep_full().unwrap();
+    cluster.restart(0);
+    assert_eq!(count(&cluster, 0, "old", "buried"), jobs);
+    cluster.client(0).expect("delete 1", "DELETED");
     expect_no_kill(&mut cluster);
 }
 
@@ -66,7 +73,7 @@ fn a_full_member_that_has_missed_the_timers_falls_behind_until_it_has_space() {
 #[ignore = "release: timers"]
 fn a_schedule_puts_no_job_behind_another_while_the_disk_is_full() {
     let _alone = alone();
-    let Some(cluster) = start(1, "") else { return };
+    let Some(cluster) = start(1) else { return };
     put(&mut cluster.client(0), "busy", BATCH, || 0);
     cluster.disk(0).unwrap().keep_full().unwrap();
     for tube in ["busy", "idle"] {
@@ -83,11 +90,11 @@ fn a_schedule_puts_no_job_behind_another_while_the_disk_is_full() {
 
 fn on_full_disks(members: u8, choose_full: fn(usize) -> Vec<usize>) {
     let (_alone, jobs) = (alone(), number_from_environment("BEANPOLE_JOBS").unwrap_or(2_000_000));
-    let Some(mut cluster) = start(members, "") else { return };
+    let Some(mut cluster) = start(members) else { return };
     let (leader, began) = (cluster.leader(), now());
     let mut client = cluster.client(leader);
     put(&mut client, "old", jobs, || 0);
-    let due_at = now() + (now() - began).mul_f64(1.7) + Duration::from_secs(10);
+    let due_at = now() + (now() - began).mul_f64(2.0) + Duration::from_secs(10);
     let delay = || (due_at - now()).as_secs() + 1;
     put(&mut client, "due", jobs, delay);
     put(&mut client, "other", BATCH, || 0);
@@ -129,10 +136,10 @@ fn on_full_disks(members: u8, choose_full: fn(usize) -> Vec<usize>) {
     );
 }
 
-fn start(members: u8, more_flags: &str) -> Option<Cluster> {
+fn start(members: u8) -> Option<Cluster> {
     let options = ClusterOptions {
         members,
-        flags: format!("--memory 96M{more_flags}").split(' ').map(str::to_owned).collect(),
+        flags: ["--memory", "96M"].map(str::to_owned).to_vec(),
         memory_limit: Some(160 << 20),
         disk_size: Some(3 << 30),
         segment_size: None,

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write;
 use std::ops::RangeInclusive;
+use std::thread;
 use std::time::Duration;
 
 use super::scene::{Scene, Setup, body, expect_jobs, files, flip_job, put_jobs};
@@ -137,35 +138,44 @@ fn the_jobs_of_a_lost_range_of_a_run_file_are_set_aside_at_once() {
         }
     }
     assert!(lost > 2600, "{lost}");
-    let began = now();
-    // The backup comes upon the damage.
-    machine.run("backup --to refused -b data");
-    let mut slowest = Duration::ZERO;
-    let mut other = client();
-    other.expect("use other", "USING other");
-    wait_until("all are buried", 3 * PATIENCE, || {
-        let asked = now();
-        assert!(other.put("0 0 60", b"x").unwrap().starts_with("INSERTED"));
-        slowest = slowest.max(now() - asked);
-        worker.ask("stats").unwrap().contains(&format!("current-jobs-buried: {lost}\n"))
+    let (began, mut slowest) = (now(), Duration::ZERO);
+    thread::scope(|scope| {
+        // This worker comes upon the damage.
+        scope.spawn(|| finish(&mut worker, 200_000 - lost, &body));
+        let mut other = client();
+        other.expect("use other", "USING other");
+        other.expect("watch other", "WATCHING 2");
+        other.expect("ignore default", "WATCHING 1");
+        wait_until("all are buried", 6 * PATIENCE, || {
+            let asked = now();
+            assert!(other.put("0 0 60", b"x").unwrap().starts_with("INSERTED"));
+            finish(&mut other, 1, "x");
+            slowest = slowest.max(now() - asked);
+            other.ask("stats").unwrap().contains(&format!("current-jobs-buried: {lost}\n"))
+        });
+        println!(
+            "| {lost} lost bodies | buried after {:.1?} | another tube has waited {slowest:.0?} |",
+            now() - began
+        );
     });
-    println!(
-        "| {lost} lost bodies | buried after {:.1?} | another tube has waited {slowest:.0?} |",
-        now() - began
-    );
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
-    for _ in 0..(200_000 - lost) / 500 {
-        worker.send("reserve-with-timeout 0\r\n".repeat(500).as_bytes()).unwrap();
-        let replies = Vec::from_iter((0..500).map(|_| worker.reply_line().unwrap()));
-        assert!(replies.iter().all(|reply| reply.ends_with(&body)));
-        let deletes =
-            replies.iter().map(|it| format!("delete {}\r\n", it.split(' ').nth(1).unwrap()));
-        worker.send(String::from_iter(deletes).as_bytes()).unwrap();
-        (0..500).for_each(|_| assert_eq!(worker.reply_line().unwrap(), "DELETED"));
-    }
     wait_until("a backup succeeds", 4 * PATIENCE, || {
         machine.run("backup --to second -b data").code == Some(0)
     });
+}
+
+fn finish(worker: &mut Client, jobs: usize, body: &str) {
+    for count in (0..jobs).step_by(500).map(|done| (jobs - done).min(500)) {
+        worker
+            .send("reserve-with-timeout 0\r\n".repeat(count).as_bytes())
+            .expect("it is connected");
+        let replies = Vec::from_iter((0..count).map(|_| worker.reply_line().expect("it answers")));
+        assert!(replies.iter().all(|reply| reply.ends_with(body)), "{replies:?}");
+        let deletes =
+            replies.iter().filter_map(|it| Some(format!("delete {}\r\n", it.split(' ').nth(1)?)));
+        worker.send(String::from_iter(deletes).as_bytes()).expect("it is connected");
+        (0..count).for_each(|_| assert_eq!(worker.reply_line().expect("it answers"), "DELETED"));
+    }
 }
 
 fn bytes_of_bodies(run: &std::path::Path) -> usize {

@@ -312,7 +312,7 @@ impl Replica {
             return *budget = WaitBudget::default();
         }
         let Payload::Normal(command) = &entry.payload else { return };
-        let recalls = self.with_state(|state| state.queue.may_recall_many(command.batch()));
+        let recalls = self.with_state(|state| state.queue.may_recall(command.batch()));
         if !recalls && !has_puts(command.batch()) {
             return;
         }
@@ -320,8 +320,8 @@ impl Replica {
             self.host.send_replies();
             tokio::time::sleep(pause).await;
         }
-        if recalls && self.must_fall_behind() {
-            tracing::error!(target: "beanpole", "the disk and the memory are full, so this member falls behind. Free disk space");
+        if recalls && self.state.cannot_evict() && self.must_fall_behind() {
+            tracing::error!(target: "beanpole", "the disk and the memory are full, so this member falls behind its log. Free disk space");
             self.applied_all();
             while self.must_fall_behind() {
                 tokio::time::sleep(FULL_PAUSE).await;
@@ -329,11 +329,12 @@ impl Replica {
         }
     }
 
-    /// Whether more jobs would get the process killed. That happens if timers have fired without a hold, because this
-    /// member was away. A leader goes on, because its wait would stop the others too.
+    /// Whether more jobs would get the process killed, and nobody else waits for this member. It cannot refuse what another
+    /// member has accepted, nor the timers that fired while it was away or had space.
     fn must_fall_behind(&self) -> bool {
-        let memory = self.memory();
-        memory.is_overfull() && self.log.follows_another(self.member().0) && memory.is_nearly_gone()
+        let is_alone = || self.with_state(|state| state.membership.addresses.len() <= 1);
+        let may_wait = self.log.follows_another(self.member().0) || !self.is_open() && is_alone();
+        self.memory().is_overfull() && may_wait && self.memory().is_nearly_gone()
     }
 
     /// The memory budget and its use.

@@ -2,6 +2,7 @@
 //! them ([`ColdRuns`]).
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 use crate::codec;
 use crate::damage::{Damage, DataFile};
 use crate::read_budget::ReadBudget;
+use crate::repair::Standing;
 use beanpole_cold::{self as runs, BodyPointer, Found, Group, RunSet, RunUid};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Body, ColdBody, ColdJobs, Job, JobId, Order, Place, Queue, Shelf};
@@ -36,12 +38,16 @@ const SEALED_RUNS_MIN: usize = 3;
 /// The most runs that wait to be written, however small: a job is searched for in all of them.
 const SEALED_RUNS_MAX: usize = 16;
 
+/// The memory of a job whose body is in a run file, with a failure record. It is an upper estimate, bytes.
+pub(crate) const FAILED_JOB_MEMORY_BYTES: u64 = 512;
+
 /// The run files of the state, for the queue. Clones share them.
 #[derive(Clone)]
 pub(crate) struct ColdRuns {
     runs: Arc<Mutex<Runs>>,
     /// Set only for the run files of a server's own state.
     damage: Arc<OnceLock<Arc<Damage>>>,
+    evicted_again: Arc<AtomicU64>,
 }
 
 struct Runs {
@@ -159,7 +165,16 @@ impl std::fmt::Debug for ColdRuns {
 impl ColdRuns {
     pub(crate) fn new(set: RunSet) -> Self {
         let runs = Runs { set, found: None, budget: ReadBudget::default() };
-        Self { runs: Arc::new(Mutex::new(runs)), damage: Arc::default() }
+        Self {
+            runs: Arc::new(Mutex::new(runs)),
+            damage: Arc::default(),
+            evicted_again: Arc::default(),
+        }
+    }
+
+    /// How many evictions were of jobs that had been cold before.
+    pub(crate) fn evicted_again(&self) -> u64 {
+        self.evicted_again.load(Ordering::Relaxed)
     }
 
     pub(crate) fn report_to(&self, damage: &Arc<Damage>) {
@@ -213,6 +228,8 @@ impl ColdRuns {
 
 impl ColdJobs for ColdRuns {
     fn store(&mut self, jobs: Vec<(JobId, Job)>) {
+        let again = jobs.iter().filter(|(_, job)| matches!(job.body(), Body::Cold(_))).count();
+        self.evicted_again.fetch_add(again as u64, Ordering::Relaxed);
         let mut buffer = Vec::new();
         let records = jobs.into_iter().map(|(id, job)| record(id, job, &mut buffer)).collect();
         self.with(|set| set.seal(records));
@@ -290,7 +307,7 @@ impl ColdJobs for ColdRuns {
 
     fn miss(&self, job: JobId) {
         if let Some(damage) = self.damage() {
-            damage.unreadable.add(job);
+            damage.unreadable.add(job, Standing::New);
         }
         if self.awaits_body() {
             self.runs.lock().budget.spend();

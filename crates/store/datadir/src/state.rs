@@ -246,6 +246,11 @@ impl SharedState {
         &self.memory
     }
 
+    /// Whether the disk has had no space for the last run file.
+    pub fn cannot_evict(&self) -> bool {
+        self.lock().evictor.as_ref().is_some_and(|it| it.runs.with(|set| set.is_out_of_room()))
+    }
+
     /// Moves jobs to run files if they take up too much memory. Returns how far run files are
     /// written; `None` if there are none.
     pub(crate) fn evict(&self) -> Option<RunWrites> {

@@ -74,7 +74,7 @@ impl Upkeep {
                     keep_log_short(&state, &space, checkpointer, &scrubber, &host),
                     scrubber.clone().run(),
                     keeper.run(&state, move || owner.confirm_ownership()),
-                    own_blocks::keep_claimed(scrubber.files()),
+                    own_blocks::keep_claimed(scrubber.files(), &space),
                     follow_available_memory(&state),
                 );
             }
@@ -130,6 +130,9 @@ async fn keep_log_short<H: Host>(
             && let Some(index) = newest
         {
             host.purge(index).await;
+        }
+        if space.due().give_back && !due.give_back {
+            checkpointer.pacing.forget_burst();
         }
         space.set_due(due);
         if due.entry {

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
-use fiemap::{Fiemap, FiemapExtentFlags};
+use fiemap::FiemapExtentFlags;
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 
 use crate::background::PIECE_BYTES_MAX;
@@ -30,46 +31,65 @@ pub(crate) fn grow(file: &dyn DiskFile, length: u64, written_max: u64) -> io::Re
     grown.and_then(|()| file.sync_all()).inspect_err(|_| drop(file.set_length(old)))
 }
 
-/// Gives a file, or those in a directory, blocks of their own where a copy has left none: a copy has holes in the place of
-/// space that was only allocated, and on XFS it shares all other blocks with the original. Overwriting either needs free
-/// space. Returns the number of bytes. Blocks.
-///
-/// # Errors
-/// An error of the disk.
-pub fn claim_blocks(disk: &dyn Disk, path: &Path) -> io::Result<u64> {
-    let Some(real) = disk.machine_path(path) else { return Ok(0) };
-    let is_xfs = rustix::fs::statfs(&real)?.f_type as u32 == XFS_MAGIC;
-    match real.is_dir() {
-        true => disk.list(path)?.iter().map(|name| claim_file(&real.join(name), is_xfs)).sum(),
-        false => claim_file(&real, is_xfs),
-    }
+/// The parts of files that have no blocks of their own. A copy has holes in the place of space that was only allocated, and
+/// on XFS it shares all other blocks with the original. Overwriting either needs free space.
+#[derive(Default)]
+pub struct Unclaimed {
+    gaps: Vec<(PathBuf, Range<u64>)>,
+    is_xfs: bool,
 }
 
-fn claim_file(path: &Path, is_xfs: bool) -> io::Result<u64> {
-    // It may have been renamed meanwhile.
-    let Ok(found) = rustix::fs::stat(path) else { return Ok(0) };
-    if !is_xfs && found.st_blocks as u64 * 512 >= found.st_size.cast_unsigned() {
-        return Ok(0);
+impl Unclaimed {
+    /// Examines a file, or those in a directory. Blocks.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn add(&mut self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
+        let Some(real) = disk.machine_path(path) else { return Ok(()) };
+        self.is_xfs = rustix::fs::statfs(&real)?.f_type as u32 == XFS_MAGIC;
+        let files = match real.is_dir() {
+            true => disk.list(path)?.iter().map(|name| real.join(name)).collect(),
+            false => vec![real],
+        };
+        for file in files {
+            // It may have been renamed. And without a map, as on ZFS, the file system cannot set space aside either.
+            let gaps = self.gaps_in(&file).unwrap_or_default();
+            self.gaps.extend(gaps.into_iter().map(|gap| (file.clone(), gap)));
+        }
+        Ok(())
     }
-    let opened = rustix::fs::open(path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
-    let Ok(file) = opened else { return Ok(0) };
-    let length = rustix::fs::fstat(&file)?.st_size.cast_unsigned();
-    // Without a map, as on ZFS, the file system cannot set space aside either.
-    let Ok(extents) = Fiemap::new(&file).collect::<io::Result<Vec<_>>>() else { return Ok(0) };
-    let own =
-        extents.iter().filter(|it| !is_xfs || !it.fe_flags.contains(FiemapExtentFlags::SHARED));
-    let gaps = gaps(own.map(|it| it.fe_logical..it.fe_logical + it.fe_length), length);
-    let unshare = if is_xfs { FallocateFlags::UNSHARE_RANGE } else { FallocateFlags::empty() };
-    for gap in &gaps {
-        for offset in gap.clone().step_by(CLAIMED_BYTES_MAX) {
-            let bytes = (gap.end - offset).min(CLAIMED_BYTES_MAX as u64);
-            match rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE | unshare, offset, bytes) {
-                Err(rustix::io::Errno::OPNOTSUPP) => return Ok(0),
-                allocated => allocated?,
+
+    /// The free space that [`Self::claim`] takes.
+    pub fn bytes(&self) -> u64 {
+        self.gaps.iter().map(|(_, gap)| gap.end - gap.start).sum()
+    }
+
+    /// Allocates blocks for them. Blocks.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn claim(&self) -> io::Result<()> {
+        let unshare =
+            if self.is_xfs { FallocateFlags::UNSHARE_RANGE } else { FallocateFlags::empty() };
+        for (path, gap) in &self.gaps {
+            let file = rustix::fs::open(path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty())?;
+            for offset in gap.clone().step_by(CLAIMED_BYTES_MAX) {
+                let bytes = (gap.end - offset).min(CLAIMED_BYTES_MAX as u64);
+                rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE | unshare, offset, bytes)?;
             }
         }
+        Ok(())
     }
-    Ok(gaps.iter().map(|gap| gap.end - gap.start).sum())
+
+    fn gaps_in(&self, path: &Path) -> io::Result<Vec<Range<u64>>> {
+        let found = path.metadata()?;
+        if !self.is_xfs && found.blocks() * 512 >= found.len() {
+            return Ok(Vec::new());
+        }
+        let mut extents = fiemap::fiemap(path)?.collect::<io::Result<Vec<_>>>()?;
+        extents.retain(|it| !self.is_xfs || !it.fe_flags.contains(FiemapExtentFlags::SHARED));
+        Ok(gaps(extents.iter().map(|it| it.fe_logical..it.fe_logical + it.fe_length), found.len()))
+    }
 }
 
 /// The ranges before `end` that are not among these ascending ones.

@@ -205,7 +205,10 @@ impl DataDirectory {
     pub fn follow_redundancy(&self) -> Result<(), StorageError> {
         let Some(real) = self.disk.machine_path(&self.path) else { return Ok(()) };
         let folders = [&PARTS.map(|part| real.join(part))[..], &[real]].concat();
-        btrfs::unmark_unless_plain(&folders).context(Part::Directory, "change", &self.path)
+        if btrfs::unmark_if_redundant(&folders).context(Part::Directory, "change", &self.path)? {
+            tracing::warn!(target: "beanpole", "btrfs now has several disks or copies, so new files keep their checksums. The next start replaces the older ones");
+        }
+        Ok(())
     }
 
     /// Checks that a start could write to the directory, its folders and the lock file.

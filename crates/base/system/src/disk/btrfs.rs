@@ -34,17 +34,21 @@ pub(super) fn marks(path: &Path) -> Option<(bool, bool)> {
     is_marked(path).zip(path.parent().and_then(is_marked))
 }
 
-/// Unless the file system is plain, has the future files of these directories keep their checksums.
+/// If the file system is known not to be plain, has the future files of these directories keep their checksums. Returns
+/// whether that has changed anything. A doubt is not enough here, because a lack of descriptors would cause one.
 ///
 /// # Errors
 /// An error of the system.
-pub fn unmark_unless_plain(dirs: &[PathBuf]) -> io::Result<()> {
-    let marked = dirs.iter().filter_map(|dir| flags(dir)).filter(|it| it.1.contains(IFlags::NOCOW));
-    let marked: Vec<(File, IFlags)> = marked.collect();
-    match marked.first() {
-        Some((first, _)) if !is_plain(first) => marked.iter().try_for_each(unmark),
-        _ => Ok(()),
+pub fn unmark_if_redundant(dirs: &[PathBuf]) -> io::Result<bool> {
+    let mut is_changed = false;
+    for opened in dirs.iter().filter_map(|dir| flags(dir)).filter(|it| it.1.contains(IFlags::NOCOW))
+    {
+        if Mount::of(&opened.0).is_none_or(|mount| mount.may_mark() != Some(false)) {
+            break;
+        }
+        is_changed |= unmark(&opened)?;
     }
+    Ok(is_changed)
 }
 
 /// Unless the file system is plain, unmarks `dir`, and replaces the marked files among and below its entries `names` by
@@ -54,9 +58,15 @@ pub fn unmark_unless_plain(dirs: &[PathBuf]) -> io::Result<()> {
 /// # Errors
 /// An error of the system, except that the disk is full.
 pub fn restore_checksums(dir: &Path, names: &[&str]) -> io::Result<(usize, usize)> {
-    let Some(opened) = flags(dir).filter(|(opened, _)| !is_plain(opened)) else {
+    let Some(opened) = flags(dir) else { return Ok((0, 0)) };
+    if Mount::of(&opened.0)
+        .is_some_and(|it| it.has_no_checksums() && it.has_one_copy() == Some(false))
+    {
+        tracing::warn!(target: "beanpole", "this btrfs has several disks or copies, but its mount options turn off its checksums, so a stale copy can lose jobs. Remove nodatacow and nodatasum");
+    }
+    if is_plain(&opened.0) {
         return Ok((0, 0));
-    };
+    }
     unmark(&opened)?;
     let mut marked = Vec::new();
     names.iter().try_for_each(|name| find_marked(&dir.join(name), DEPTH_MAX, &mut marked))?;
@@ -73,7 +83,7 @@ pub fn restore_checksums(dir: &Path, names: &[&str]) -> io::Result<(usize, usize
 /// Unmarks the directories at and below `path`, and adds the marked files.
 fn find_marked(path: &Path, depth: usize, marked: &mut Vec<PathBuf>) -> io::Result<()> {
     if path.is_dir() && depth > 0 {
-        unmark_unless_plain(&[path.to_owned()])?;
+        flags(path).as_ref().map(unmark).transpose()?;
         for entry in fs::read_dir(path)? {
             find_marked(&entry?.path(), depth - 1, marked)?;
         }
@@ -104,14 +114,15 @@ fn replace_by_copy(path: &Path) -> io::Result<()> {
     RealDisk.sync_dir(path.parent().unwrap_or(path))
 }
 
-fn unmark((opened, flags): &(File, IFlags)) -> io::Result<()> {
+/// Returns whether it has removed a mark.
+fn unmark((opened, flags): &(File, IFlags)) -> io::Result<bool> {
     if !flags.contains(IFlags::NOCOW) {
-        return Ok(());
+        return Ok(false);
     }
     match rustix::fs::ioctl_setflags(opened, *flags - IFlags::NOCOW) {
         // The top of a volume may belong to root. The jobs are in folders below it.
-        Err(Errno::PERM) => Ok(()),
-        unmarked => Ok(unmarked?),
+        Err(Errno::PERM) => Ok(false),
+        unmarked => Ok(unmarked.map(|()| true)?),
     }
 }
 
@@ -122,45 +133,61 @@ fn flags(path: &Path) -> Option<(File, IFlags)> {
     rustix::fs::ioctl_getflags(&file).ok().map(|flags| (file, flags))
 }
 
-/// Also true with the mount option `nodatacow`, which marks all files anyway.
 fn is_plain(opened: &File) -> bool {
-    source_and_options(opened).is_some_and(|(source, options)| {
-        options.split(',').any(|option| option == "nodatacow")
-            || has_one_copy_on(Path::new("/sys/fs/btrfs"), &source)
-    })
+    Mount::of(opened).and_then(|mount| mount.may_mark()) == Some(true)
 }
 
-/// The device and the options of the mount that has this file.
-fn source_and_options(opened: &File) -> Option<(String, String)> {
-    let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", opened.as_raw_fd())).ok()?;
-    let id = format!("{} ", info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim());
-    let mut lines = BufReader::new(File::open("/proc/self/mountinfo").ok()?).split(b'\n');
-    let line = lines.find_map(|line| line.ok().filter(|line| line.starts_with(id.as_bytes())))?;
-    let line = String::from_utf8_lossy(&line);
-    let mut fields = line.split_once(" - ")?.1.split(' ').skip(1).map(str::to_owned);
-    fields.next().zip(fields.next())
+/// A line of the table of mounts.
+struct Mount {
+    source: String,
+    options: String,
 }
 
-/// Whether `sysfs` shows a file system with only the device `source`, which has one copy of the data. It goes by the
-/// name, because a service or a container does not see the device itself.
-fn has_one_copy_on(sysfs: &Path, source: &str) -> bool {
+impl Mount {
+    fn of(opened: &File) -> Option<Self> {
+        let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", opened.as_raw_fd())).ok()?;
+        let id = format!("{} ", info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim());
+        let lines = BufReader::new(File::open("/proc/self/mountinfo").ok()?).split(b'\n');
+        let line = lines.map_while(Result::ok).find(|line| line.starts_with(id.as_bytes()))?;
+        let line = String::from_utf8_lossy(&line);
+        let mut fields = line.split_once(" - ")?.1.split(' ').skip(1).map(str::to_owned);
+        Some(Self { source: fields.next()?, options: fields.next()? })
+    }
+
+    /// `None` if that is unknown. Without checksums, a mark costs nothing, and btrfs may set it by itself.
+    fn may_mark(&self) -> Option<bool> {
+        if self.has_no_checksums() { Some(true) } else { self.has_one_copy() }
+    }
+
+    fn has_no_checksums(&self) -> bool {
+        self.options.split(',').any(|option| matches!(option, "nodatacow" | "nodatasum"))
+    }
+
+    fn has_one_copy(&self) -> Option<bool> {
+        has_one_copy_on(Path::new("/sys/fs/btrfs"), &self.source)
+    }
+}
+
+/// Whether the file system on the device `source` has no other device, and one copy of the data; `None` if `sysfs` does not
+/// tell. It goes by the name, because a service or a container does not see the device itself.
+fn has_one_copy_on(sysfs: &Path, source: &str) -> Option<bool> {
     let names = |dir: PathBuf| RealDisk.list(&dir).unwrap_or_default();
-    let wanted = source.rsplit('/').next();
-    names(sysfs.to_owned()).into_iter().map(|uuid| sysfs.join(uuid)).any(|dir| {
-        let [device] = &names(dir.join("devices"))[..] else { return false };
-        let mapped = fs::read_to_string(dir.join("devices").join(device).join("dm/name"));
-        let is_source =
-            wanted == Some(device) || wanted == mapped.as_deref().ok().map(str::trim_end);
-        let kinds =
-            ["allocation/data", "allocation/mixed"].map(|kind| names(dir.join(kind))).concat();
-        let is_redundant = |profile: &String| profile == "dup" || profile.starts_with("raid");
-        // This list also has the devices that are missing.
-        let is_alone = names(dir.join("devinfo")).len() <= 1;
-        is_source
-            && is_alone
-            && kinds.iter().any(|it| it == "single")
-            && !kinds.iter().any(is_redundant)
-    })
+    let wanted = source.rsplit('/').next()?;
+    let has_source = |dir: &PathBuf| {
+        names(dir.join("devices")).iter().any(|device| {
+            let mapped = fs::read_to_string(dir.join("devices").join(device).join("dm/name"));
+            device == wanted || mapped.is_ok_and(|name| name.trim_end() == wanted)
+        })
+    };
+    let dir = names(sysfs.to_owned()).into_iter().map(|uuid| sysfs.join(uuid)).find(has_source)?;
+    // The second list also has the devices that are missing.
+    let has_others = ["devices", "devinfo"].iter().any(|list| names(dir.join(list)).len() > 1);
+    let profiles =
+        ["allocation/data", "allocation/mixed"].map(|kind| names(dir.join(kind))).concat();
+    match has_others || profiles.iter().any(|it| it == "dup" || it.starts_with("raid")) {
+        true => Some(false),
+        false => profiles.iter().any(|it| it == "single").then_some(true),
+    }
 }
 
 #[cfg(test)]
@@ -171,17 +198,17 @@ mod tests {
     fn only_one_known_device_with_one_copy_is_plain() {
         let single = "allocation/data/single";
         for (source, paths, is_plain) in [
-            ("/dev/sda1", &["devices/sda1", single][..], true),
-            ("/dev/sda1", &["devices/sda1", "allocation/mixed/single"], true),
-            ("/dev/sda1", &["devices/sda1", single, "allocation/metadata/dup"], true),
-            ("/dev/mapper/crypt", &["devices/dm-0", single], true),
-            ("/dev/sda1", &["devices/sda1", "devices/sdb1", single], false),
-            ("/dev/sda1", &["devices/sda1", "devinfo/1", "devinfo/2", single], false),
-            ("/dev/sda1", &["devices/sda1", "allocation/data/dup"], false),
-            ("/dev/sda1", &["devices/sda1", single, "allocation/data/raid1"], false),
-            ("/dev/sda1", &["devices/sda1"], false),
-            ("/dev/root", &["devices/sda1", single], false),
-            ("/dev/sda1", &[], false),
+            ("/dev/sda1", &["devices/sda1", single][..], Some(true)),
+            ("/dev/sda1", &["devices/sda1", "allocation/mixed/single"], Some(true)),
+            ("/dev/sda1", &["devices/sda1", single, "allocation/metadata/dup"], Some(true)),
+            ("/dev/mapper/crypt", &["devices/dm-0", single], Some(true)),
+            ("/dev/sda1", &["devices/sda1", "devices/sdb1", single], Some(false)),
+            ("/dev/sda1", &["devices/sda1", "devinfo/1", "devinfo/2", single], Some(false)),
+            ("/dev/sda1", &["devices/sda1", "allocation/data/dup"], Some(false)),
+            ("/dev/sda1", &["devices/sda1", single, "allocation/data/raid1"], Some(false)),
+            ("/dev/sda1", &["devices/sda1"], None),
+            ("/dev/root", &["devices/sda1", single], None),
+            ("/dev/sda1", &[], None),
         ] {
             let sysfs = tempfile::tempdir().unwrap();
             let dir = sysfs.path().join("uuid");

@@ -161,6 +161,13 @@ fn job_problems(member: u64, damage: &Damage, is_in_log: bool) -> Vec<Problem> {
         ),
     ];
     let jobs = damage.unreadable.all();
+    if !damage.unreadable.are_rechecked() {
+        let text = format!(
+            "member {member} is checking whether its restart has rebuilt {} unreadable jobs",
+            jobs.len()
+        );
+        return vec![ProblemKind::UnreadableJob.found(text, "wait, and delete none of them yet")];
+    }
     let problem = |(standing, state, fix): (Standing, &str, &str)| {
         let mut ids = jobs.iter().filter(|(_, it)| **it == standing).map(|(id, _)| id.0);
         let mut text = format!("on member {member}, job {} {state}", ids.next()?);

@@ -26,7 +26,7 @@ use super::listed::ListedRuns;
 use super::restore::CheckpointRecord;
 use super::snapshot::SnapshotSource;
 use crate::codec::{self, SnapshotMeta};
-use crate::cold::ColdRuns;
+use crate::cold::{ColdRuns, FAILED_JOB_MEMORY_BYTES};
 use crate::damage::DataFile;
 use crate::history::{CheckpointMade, History};
 use crate::host::Host;
@@ -151,6 +151,8 @@ pub(crate) struct Pacing {
     /// [`State::applied_ops`], and the bytes of the log.
     ops: Recent,
     log_bytes: Recent,
+    /// [`ColdRuns::evicted_again`] when the newest checkpoint was begun.
+    evicted_again: u64,
     /// Whether the last attempt has found the disk full.
     was_full: bool,
     /// The segment in which the log was when it last got space of the spares.
@@ -163,6 +165,12 @@ impl Pacing {
     pub(crate) fn count(&mut self, applied_ops: u64, log_bytes: u64, now: Duration) {
         self.ops.count(applied_ops, now);
         self.log_bytes.count(log_bytes, now);
+    }
+
+    /// To be called when the space of a burst has been given back.
+    pub(crate) fn forget_burst(&mut self) {
+        self.ops.forget_peak();
+        self.log_bytes.forget_peak();
     }
 }
 
@@ -183,6 +191,10 @@ impl Checkpointer {
             new_log_bytes: self.wal.bytes_since(newest.map_or(0, |kept| kept.index)),
             new_ops: ops - newest.map_or(0, |kept| kept.applied_ops),
             unlisted_bytes: space.unlisted_bytes(),
+            replay_overfills: (self.cold.evicted_again() - self.pacing.evicted_again)
+                * FAILED_JOB_MEMORY_BYTES
+                >= state.memory().jobs_limit(),
+            has_load_fallen: self.pacing.ops.has_fallen() || self.pacing.log_bytes.has_fallen(),
             memory_bytes: state.memory().budget,
             has_new_entry: applied > self.newest_index(),
             is_wanted: state.wanted_checkpoint() > self.newest_index().unwrap_or(0)
@@ -326,11 +338,12 @@ impl Checkpointer {
         host: &H,
     ) -> Result<(), NoCheckpoint> {
         let is_in_spare = self.choose_file(state, space, host).await;
-        let evicted = state.memory().evicted();
+        let (evicted, evicted_again) = (state.memory().evicted(), self.cold.evicted_again());
         let most = kept_bytes_max(&self.level, space.measured().length_max.max(2 * space.need()));
         let made = self.make_in(state, is_in_spare.then_some(most), host).await;
         if made.is_ok() {
             space.note_checkpoint(evicted);
+            self.pacing.evicted_again = evicted_again;
         }
         self.pacing.was_full =
             matches!(&made, Err(NoCheckpoint::Storage(error)) if error.is_full());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -49,6 +50,7 @@ pub struct UnreadableJobs {
     saved: Mutex<BTreeMap<JobId, Standing>>,
     /// Those that are new, or that a reader has missed again, since [`Self::take_urgent`].
     urgent: Mutex<BTreeSet<JobId>>,
+    are_rechecked: AtomicBool,
     added: Notify,
     /// The time since boot until which readers wait for the new jobs.
     awaited_until: Mutex<Duration>,
@@ -60,9 +62,8 @@ impl UnreadableJobs {
         Self {
             files,
             saved: Mutex::new(jobs.clone()),
-            urgent: Mutex::new(
-                jobs.iter().filter(|it| !it.1.is_set_aside()).map(|it| *it.0).collect(),
-            ),
+            urgent: Mutex::new(jobs.keys().copied().collect()),
+            are_rechecked: AtomicBool::new(jobs.is_empty()),
             jobs: Mutex::new(jobs),
             added: Notify::new(),
             awaited_until: Mutex::default(),
@@ -94,6 +95,16 @@ impl UnreadableJobs {
         std::mem::take(&mut self.urgent.lock())
     }
 
+    /// False until the bodies that the start has found in the list are tried again, because it may have rebuilt them.
+    pub fn are_rechecked(&self) -> bool {
+        self.are_rechecked.load(Ordering::Relaxed)
+    }
+
+    /// See [`Self::are_rechecked`].
+    pub fn set_rechecked(&self) {
+        self.are_rechecked.store(true, Ordering::Relaxed);
+    }
+
     /// Records what has become of a job; `None` forgets it.
     pub fn set(&self, job: JobId, standing: Option<Standing>) {
         let mut jobs = self.jobs.lock();
@@ -109,7 +120,7 @@ impl UnreadableJobs {
     }
 
     /// Returns false if there is no room. A job that is set aside makes room, because it still shows as buried.
-    pub(crate) fn add(&self, job: JobId) -> bool {
+    pub(crate) fn add(&self, job: JobId, standing: Standing) -> bool {
         let mut jobs = self.jobs.lock();
         if jobs.get(&job).is_some_and(|it| *it != Standing::Found) {
             self.urgent.lock().insert(job);
@@ -121,9 +132,11 @@ impl UnreadableJobs {
             };
             jobs.remove(&oldest);
         }
-        jobs.insert(job, Standing::New);
+        jobs.insert(job, standing);
         self.urgent.lock().insert(job);
-        *self.awaited_until.lock() = since_boot() + AWAITED_MAX;
+        if standing == Standing::New {
+            *self.awaited_until.lock() = since_boot() + AWAITED_MAX;
+        }
         self.added.notify_one();
         true
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Standing;
 use crate::cold::{self, ColdRuns};
 use crate::damage::{Damage, DataFile, JOBS_MAX};
 use crate::open::Store;
@@ -40,7 +41,13 @@ impl Store {
         let ids = offload::blocking(move || bodies.unreadable(limit)).await.ok()?;
         let jobs = &self.damage()?.unreadable;
         let is_too_many = has_peers && ids.len() == limit;
-        (!is_too_many).then(|| ids.into_iter().map(JobId).take_while(|id| jobs.add(*id)).collect())
+        // Readers wait for a new job, which is of no use if nobody can be asked for it.
+        let standing = if has_peers { Standing::New } else { Standing::Lost };
+        if !has_peers && !ids.is_empty() {
+            tracing::error!(target: "beanpole", "{} bodies of a run file are unreadable: setting their jobs aside. See docs/operate/damage.md", ids.len());
+        }
+        (!is_too_many)
+            .then(|| ids.into_iter().map(JobId).take_while(|id| jobs.add(*id, standing)).collect())
     }
 
     /// Has the jobs of a damaged run file moved to new ones. Call it until the queue no longer needs the file, because a

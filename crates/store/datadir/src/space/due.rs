@@ -18,9 +18,10 @@ const AWAITED_BYTES_MIN: u64 = 32 << 20;
 /// The space of a burst is given back when so many bytes are obsolete, and twice as many as the jobs have.
 const OBSOLETE_BYTES_MIN: u64 = 64 << 20;
 
-/// The burst is over when there was recently less than one op for so many obsolete bytes, and the log has written less than
-/// this part of them. So a load that goes on would need minutes to use that space again.
-const OBSOLETE_BYTES_PER_OP: u64 = 4 << 10;
+/// The burst is over when there was recently less than one op for so many obsolete bytes.
+const OBSOLETE_BYTES_PER_OP: u64 = 64 << 10;
+
+/// It is also over when the load has fallen, and the log has recently written less than this part of the obsolete bytes.
 const OBSOLETE_PER_WRITTEN: u64 = 4;
 
 /// A checkpoint is due when one of these limits is reached.
@@ -52,6 +53,8 @@ pub(crate) struct Usage {
     pub new_ops: u64,
     /// The jobs that were evicted since the newest checkpoint, bytes.
     pub unlisted_bytes: u64,
+    /// So many cold jobs have changed since then that a replay which cannot evict them would overfill the memory.
+    pub replay_overfills: bool,
     /// The memory budget, bytes.
     pub memory_bytes: u64,
     /// An entry was applied since the newest checkpoint.
@@ -72,6 +75,8 @@ pub(crate) struct Usage {
     pub recent_ops: u64,
     /// What the log has written in that time, bytes.
     pub recent_log_bytes: u64,
+    /// The load is far below its peak since space was last given back.
+    pub has_load_fallen: bool,
     /// The space left for puts, bytes.
     pub left_bytes: u64,
     /// Puts are refused for want of space.
@@ -123,6 +128,7 @@ impl Usage {
         let newest_bytes = self.newest_bytes.unwrap_or(0);
         let is_long = self.new_log_bytes >= limits.log_bytes_min.max(LOG_PER_STATE * newest_bytes)
             || self.new_ops >= limits.replay_ops_max
+            || self.replay_overfills
             || self.unlisted_bytes >= limits.log_bytes_min.max(self.memory_bytes);
         // After an import, or a start with less memory: jobs of the checkpoint are in run files now, which a
         // restart would have to write again.
@@ -139,9 +145,10 @@ impl Usage {
         let freed = self.log_bytes.min(self.unneeded_log_bytes) + replaced + self.unlisted_bytes;
         let helps_puts = self.is_short && freed >= FREED_BYTES_MIN;
         let obsolete = self.unneeded_log_bytes + replaced + self.unlisted_bytes;
+        let is_burst_over = self.recent_ops < obsolete / OBSOLETE_BYTES_PER_OP
+            || self.has_load_fallen && self.recent_log_bytes < obsolete / OBSOLETE_PER_WRITTEN;
         let give_back = obsolete >= OBSOLETE_BYTES_MIN.max(2 * (self.state_bytes + self.run_bytes))
-            && self.recent_ops < obsolete / OBSOLETE_BYTES_PER_OP
-            && self.recent_log_bytes < obsolete / OBSOLETE_PER_WRITTEN;
+            && is_burst_over;
         let restores_fallback =
             self.lacks_fallback && self.log_room == LogRoom::Ample && self.left_bytes > 0;
         let is_useful = helps_puts || give_back || restores_fallback;
@@ -173,7 +180,7 @@ mod tests {
             log_bytes: 300 * MIB,
             new_log_bytes: 100 * MIB,
             unneeded_log_bytes: 300 * MIB,
-            recent_ops: 1_000_000,
+            recent_ops: 10_000,
             new_ops: 1000,
             has_new_entry: true,
             newest_bytes: Some(10 * MIB),
@@ -198,6 +205,7 @@ mod tests {
             Usage { unlisted_bytes: 500 * MIB, run_bytes: 500 * MIB, ..calm },
             Usage { recent_ops: 0, ..calm },
         );
+        let fallen = Usage { has_load_fallen: true, recent_log_bytes: 10 * MIB, ..calm };
         expect(&[
             ("the log is short enough", calm, nothing),
             ("it is long", long, due),
@@ -209,12 +217,13 @@ mod tests {
             ("but not for such a budget", Usage { memory_bytes: 600 * MIB, ..evicted }, nothing),
             ("the newest has no fallback", Usage { lacks_fallback: true, ..calm }, due),
             ("a burst is over", drained, Due { give_back: true, ..due }),
+            ("a light load follows one", fallen, Due { give_back: true, ..due }),
+            ("a heavy one does", Usage { recent_log_bytes: 100 * MIB, ..fallen }, nothing),
             (
-                "200 jobs a second go on",
-                Usage { recent_ops: 24_000, ..drained },
-                Due { give_back: true, ..due },
+                "many jobs have come into memory and left",
+                Usage { replay_overfills: true, ..calm },
+                due,
             ),
-            ("large jobs go on", Usage { recent_log_bytes: 100 * MIB, ..drained }, nothing),
             ("its jobs are still there", Usage { run_bytes: 200 * MIB, ..drained }, nothing),
         ]);
     }

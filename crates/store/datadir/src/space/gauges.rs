@@ -83,6 +83,7 @@ pub(crate) struct OwnedSpace {
     refuses_recalls: AtomicBool,
     /// The memory that all cold jobs would take, while none could be evicted again; otherwise 0.
     stranded_bytes: AtomicU64,
+    unclaimed_bytes: AtomicU64,
     /// What the last round of the upkeep has decided.
     due: Mutex<Due>,
 }
@@ -114,6 +115,7 @@ impl OwnedSpace {
             reported_until: AtomicU64::new(0),
             refuses_recalls: AtomicBool::new(false),
             stranded_bytes: AtomicU64::new(0),
+            unclaimed_bytes: AtomicU64::new(0),
             due: Mutex::default(),
         }
     }
@@ -206,7 +208,12 @@ impl OwnedSpace {
         self.stranded_bytes.store(bytes, Relaxed);
     }
 
-    pub(super) fn due(&self) -> Due {
+    /// See [`StorageGauges::unclaimed_bytes`].
+    pub(super) fn set_unclaimed_bytes(&self, bytes: u64) {
+        self.unclaimed_bytes.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn due(&self) -> Due {
         *self.due.lock()
     }
 
@@ -290,6 +297,11 @@ impl StorageGauges {
             let needed = stranded + memory.hot.used() + memory.sealed.used();
             stranded > 0 && needed > memory.scarcity.scale(memory.jobs_limit())
         })
+    }
+
+    /// How much of the owned files is holes or shared with a copy, because there is too little space to change that.
+    pub fn unclaimed_bytes(&self) -> u64 {
+        self.space.as_ref().map_or(0, |space| space.unclaimed_bytes.load(Relaxed))
     }
 
     /// True if the disk has free space, but no inodes for new files.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::gauges::{Measured, OwnedSpace};
 use super::lengths::{Demand, capacity};
-use crate::cold::ColdRuns;
+use crate::cold::{ColdRuns, FAILED_JOB_MEMORY_BYTES};
 use crate::state::SharedState;
 use beanpole_cold::DiskRoom;
 use beanpole_system::chain::Chain;
@@ -40,9 +40,6 @@ const RUN_SPACE_MIN: u64 = 32 << 20;
 
 /// They count as impossible for this long afterwards, because another program may take the space again.
 const RUN_SHORTAGE_LIFE: Duration = Duration::from_secs(10);
-
-/// The memory of a job whose body is in a run file, with a failure record. It is an upper estimate, bytes.
-const FAILED_JOB_MEMORY_BYTES: u64 = 512;
 
 /// Grows and shrinks the owned files.
 pub(crate) struct Keeper {

@@ -16,8 +16,7 @@ pub(super) const SAFETY_MARGIN: Duration = Duration::from_secs(1);
 
 impl Queue {
     /// Fires due timers in deadline order, until only `moves_kept` of the quota is left.
-    pub(super) fn fire_due(&mut self, moves_kept: u32, work: &mut Work) {
-        let mut cursor = TimerCursor::new(work.waiting_jobs_max);
+    pub(super) fn fire_due(&mut self, cursor: &mut TimerCursor, moves_kept: u32, work: &mut Work) {
         loop {
             self.serve_shaped(moves_kept, work);
             self.watch_heads();

@@ -8,6 +8,7 @@
 use beanpole_planted::{self as planted, Bug};
 
 use super::dispatch::{Observer, Progress};
+use super::held_timers::TimerCursor;
 use crate::ids::JobId;
 use crate::log::{Batch, OperatorAction, Part};
 use crate::state::work::{WORK_QUOTA_JOBS, Work};
@@ -145,9 +146,10 @@ impl Queue {
         }
         // Timers may use the first half of the quota and continuations the rest, so that neither
         // starves.
-        self.fire_due(quota / 2, work);
+        let mut cursor = TimerCursor::new(work.waiting_jobs_max);
+        self.fire_due(&mut cursor, quota / 2, work);
         self.run_continuations(work);
-        self.fire_due(0, work);
+        self.fire_due(&mut cursor, 0, work);
         self.continue_rollout(quota, work);
         work.moves_left += bulk_share;
         self.emit_outcomes(work, observer);
@@ -175,7 +177,7 @@ impl Queue {
     }
 
     /// The first job that a timer moves, if it may be cold.
-    fn job_of_timer(&self, timer: Timer) -> Option<JobId> {
+    pub(super) fn job_of_timer(&self, timer: Timer) -> Option<JobId> {
         match timer {
             Timer::Delay(job, _) => Some(job),
             Timer::Age(tube) => self.first_ready(tube),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::ids::LogicalTime;
 use crate::level::Level;
-use crate::log::{Batch, Part};
+use crate::log::{Action, Batch, Op, OperatorAction, Part};
 use crate::state::work::WORK_QUOTA_JOBS;
 use crate::state::{Continuation, Order, Queue, Timer, Timers};
 
@@ -70,19 +70,22 @@ impl Queue {
         self.left_timers.beside_held.is_some()
     }
 
-    /// Whether `batch` may bring many cold jobs into memory without a command, and without a hold.
-    pub fn may_recall_many(&self, batch: &Batch) -> bool {
-        let is_due = self.deadlines.first_recall().is_some_and(|(at, _)| at <= batch.now);
-        let kicks =
-            || self.continuations.iter().any(|it| matches!(it.1, Continuation::Kick { .. }));
-        batch.waiting_jobs_max().is_none() && (is_due || kicks())
+    /// Whether `batch` may bring jobs that are cold here into memory, other than to finish them.
+    pub fn may_recall(&self, batch: &Batch) -> bool {
+        let timers = self.deadlines.due_recalls(batch.now).take(WORK_QUOTA_JOBS as usize);
+        let mut due = timers.filter_map(|timer| self.job_of_timer(timer));
+        let kicks = self.continuations.iter().any(|it| matches!(it.1, Continuation::Kick { .. }));
+        batch.waiting_jobs_max().is_none() && (kicks || due.any(|job| !self.jobs.contains(&job)))
+            || batch.parts.iter().any(keeps_jobs)
     }
 
-    /// The longest time that a delay or an expiry has waited. The time before an entry first left one does not count, such
-    /// as an outage, or the age that a job had when its tube got the rule `expire`.
+    /// The longest time that a delay or an expiry has waited. Unless a delay is held, the time before an entry first left
+    /// one does not count. That may be an outage, or the age that a job had when its tube got the rule `expire`.
     pub fn timer_lateness(&self, now: LogicalTime) -> Duration {
         let first = self.deadlines.first_recall().zip(self.left_timers.behind_since);
-        first.map_or(Duration::ZERO, |((at, _), since)| now.since(since.max(at).min(now)))
+        let held = self.deadlines.delays.first().filter(|_| self.holds_timers()).map(|it| it.0);
+        let since = first.map(|((at, _), since)| since.max(at)).into_iter().chain(held).min();
+        since.map_or(Duration::ZERO, |since| now.since(since.min(now)))
     }
 
     /// To be called at the end of each entry.
@@ -108,4 +111,22 @@ impl Queue {
             _ => unreachable!("{timer:?} is never held"),
         }
     }
+}
+
+/// Whether a part changes jobs that stay in the queue.
+fn keeps_jobs(part: &Part) -> bool {
+    let keeps = |op: &Op| {
+        matches!(
+            op.action,
+            Action::Release { .. }
+                | Action::Bury { .. }
+                | Action::Kick { .. }
+                | Action::KickJob { .. }
+        )
+    };
+    let changes = |action: &OperatorAction| {
+        !action.jobs().is_empty() && !matches!(action, OperatorAction::Delete { .. })
+    };
+    matches!(part, Part::Ops { ops, .. } if ops.iter().any(keeps))
+        || part.operator_action().is_some_and(changes)
 }

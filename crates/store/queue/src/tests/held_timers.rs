@@ -62,18 +62,23 @@ fn a_held_expiry_fires_only_for_a_short_dead_letter_tube_or_few_buried_jobs() {
 }
 
 #[test]
-fn a_timer_is_late_only_from_the_first_entry_that_has_left_it() {
-    let mut player = play(
-        "! level 8
-         1 put 0 0 60 a = 1 INSERTED 1
-         1 put 0 1 60 b = 1 INSERTED 2
-         ! hold 1
-         +100000",
-    );
-    let later = player.now.after(Duration::from_secs(61));
-    assert_eq!(player.queue.timer_lateness(later), Duration::from_secs(61));
-    player.play("! hold off");
-    assert_eq!(player.queue.timer_lateness(later), Duration::ZERO);
+fn a_held_delay_is_late_from_its_deadline_and_an_expiry_from_the_first_entry_that_has_left_it() {
+    for (jobs, seconds) in [
+        ("1 put 0 1 60 b = 1 INSERTED 3\n+100000", 99 + 61),
+        ("+100000\n! rules default expire=1s\n+0", 61),
+    ] {
+        let mut player = play(&format!(
+            "! level 8
+             1 put 0 0 60 a = 1 INSERTED 1
+             1 put 0 0 60 a = 1 INSERTED 2
+             ! hold 1
+             {jobs}"
+        ));
+        let later = player.now.after(Duration::from_secs(61));
+        assert_eq!(player.queue.timer_lateness(later), Duration::from_secs(seconds));
+        player.play("! hold off");
+        assert_eq!(player.queue.timer_lateness(later), Duration::ZERO);
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::fetch::RepairLink;
@@ -28,8 +29,11 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest wait for the leader to bury jobs. The next round asks again.
 const BURY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The most jobs that are set aside which one round looks at unasked, to find those that were deleted, kicked or repaired.
+/// The most jobs that are set aside which are looked at in each [`ROUND_INTERVAL`], to find those that were deleted, kicked or repaired.
 const REVIEWED_JOBS_MAX: usize = 1000;
+
+/// The most jobs in one round beside the new ones, for which clients wait.
+const ROUND_JOBS_MAX: usize = 64;
 
 /// The most jobs that one round names in the log.
 const LOGGED_JOBS_MAX: usize = 20;
@@ -48,36 +52,50 @@ struct Round<'a> {
     new_jobs: usize,
 }
 
-/// Runs until cancelled.
-pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
-    let (lost, to_bury) = watch::channel(Vec::new());
-    // Concurrently, because a bury can wait behind a reserve that waits for the next round.
-    tokio::join!(keep_settling(cluster, damage, &lost), keep_burying(cluster, to_bury));
+/// The lost jobs on their way to the leader.
+#[derive(Default)]
+struct Burials {
+    ids: Mutex<BTreeSet<u64>>,
+    added: Notify,
 }
 
-async fn keep_burying(cluster: &Arc<Cluster>, mut lost: watch::Receiver<Vec<u64>>) {
-    while lost.changed().await.is_ok() {
-        let lost = lost.borrow_and_update().clone();
-        for ids in lost.chunks(PAGE_MAX) {
-            let selection = JobSelection { ids: ids.to_vec(), ..JobSelection::default() };
-            let step = JobChangeRequest::new(selection, JobChange::Bury);
-            let request = Request::ChangeJobs(step);
-            drop(timeout(BURY_TIMEOUT, cluster.ask_leader_patiently(&request, true)).await);
+/// Runs until cancelled.
+pub(super) async fn keep_readable(cluster: &Arc<Cluster>, damage: &Damage) {
+    let burials = Burials::default();
+    // Concurrently, because a bury can wait behind a reserve that waits for the next round.
+    tokio::join!(keep_settling(cluster, damage, &burials), keep_burying(cluster, &burials));
+}
+
+async fn keep_burying(cluster: &Arc<Cluster>, burials: &Burials) {
+    loop {
+        let ids = take_first(&mut burials.ids.lock(), PAGE_MAX);
+        if ids.is_empty() {
+            burials.added.notified().await;
+            continue;
         }
+        let step =
+            JobChangeRequest::new(JobSelection { ids, ..JobSelection::default() }, JobChange::Bury);
+        let request = Request::ChangeJobs(step);
+        drop(timeout(BURY_TIMEOUT, cluster.ask_leader_patiently(&request, true)).await);
     }
 }
 
-async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, lost: &watch::Sender<Vec<u64>>) {
+async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, burials: &Burials) {
     let jobs = &damage.unreadable;
     let (mut review_at, mut retry_at) = (Duration::ZERO, Duration::ZERO);
     // The last job that was reviewed, and whether the present pass over all of them tries their bodies again.
-    let (mut reviewed, mut is_retry) = (JobId(0), false);
-    let mut unsettled = BTreeSet::new();
+    let (mut reviewed, mut is_retry) = (JobId(0), true);
+    // The jobs for the next rounds, and those for the next review.
+    let (mut waiting, mut unsettled) = (BTreeSet::new(), BTreeSet::new());
     loop {
         // Until then, a job may be missing only because the log is not replayed.
         cluster.replica.opened().await;
-        let (now, mut chosen) = (since_boot(), jobs.take_urgent());
-        let is_review = now >= review_at;
+        let is_new = |job: &JobId| jobs.standing(*job) == Some(Standing::New);
+        let (mut chosen, others): (Vec<JobId>, Vec<JobId>) =
+            jobs.take_urgent().into_iter().partition(is_new);
+        let now = since_boot();
+        let is_review = now >= review_at && waiting.is_empty();
+        waiting.extend(others);
         if is_review {
             review_at = now + ROUND_INTERVAL;
             if reviewed == JobId(0) {
@@ -86,20 +104,31 @@ async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, lost: &watch::Se
             }
             let slice = jobs.after(reviewed, REVIEWED_JOBS_MAX);
             reviewed = slice.get(REVIEWED_JOBS_MAX - 1).copied().unwrap_or(JobId(0));
-            chosen.extend(slice.into_iter().chain(std::mem::take(&mut unsettled)));
+            waiting.extend(slice.into_iter().chain(std::mem::take(&mut unsettled)));
         }
-        let (links, is_retry) = (BTreeMap::new(), is_retry && is_review);
-        let round = Round { cluster, damage, is_retry, links, lost: Vec::new(), new_jobs: 0 };
-        let to_bury = round.run(&chosen).await;
-        unsettled.extend(to_bury.iter().copied().map(JobId));
+        chosen.extend(take_first(&mut waiting, ROUND_JOBS_MAX));
+        let round = Round {
+            cluster,
+            damage,
+            is_retry,
+            links: BTreeMap::new(),
+            lost: Vec::new(),
+            new_jobs: 0,
+        };
+        let lost = round.run(&chosen).await;
+        unsettled.extend(lost.iter().copied().map(JobId));
         unsettled.extend(chosen.iter().filter(|it| jobs.standing(**it) == Some(Standing::Wanted)));
-        if !to_bury.is_empty() {
-            lost.send_replace(to_bury);
-        }
+        burials.ids.lock().extend(lost);
+        burials.added.notify_one();
         // The whole list is written, so that is not done for each job that a worker finds.
         if is_review || jobs.is_empty() {
             cluster.store.save_unreadable().await;
         }
+        if !waiting.is_empty() {
+            tokio::task::yield_now().await;
+            continue;
+        }
+        jobs.set_rechecked();
         match jobs.is_empty() {
             true => jobs.added().await,
             false => drop(timeout(review_at.saturating_sub(since_boot()), jobs.added()).await),
@@ -107,16 +136,20 @@ async fn keep_settling(cluster: &Arc<Cluster>, damage: &Damage, lost: &watch::Se
     }
 }
 
+fn take_first<T: Ord>(set: &mut BTreeSet<T>, count: usize) -> Vec<T> {
+    std::iter::from_fn(|| set.pop_first()).take(count).collect()
+}
+
 impl Round<'_> {
     /// Returns the jobs that have to be buried.
-    async fn run(mut self, chosen: &BTreeSet<JobId>) -> Vec<u64> {
+    async fn run(mut self, chosen: &[JobId]) -> Vec<u64> {
         let unreadable = &self.damage.unreadable;
-        let with_standing = |job: &JobId| Some((*job, unreadable.standing(*job)?));
-        let mut jobs = Vec::from_iter(chosen.iter().filter_map(with_standing));
-        // Clients wait for the new ones.
-        jobs.sort_by_key(|(_, standing)| *standing != Standing::New);
         let mut set_aside = 0;
-        for (job, before) in jobs {
+        for (number, &job) in chosen.iter().enumerate() {
+            if number % ROUND_JOBS_MAX == 0 {
+                self.cluster.store.state.repair_turn().await;
+            }
+            let Some(before) = unreadable.standing(job) else { continue };
             self.new_jobs += usize::from(before == Standing::New);
             let after = self.settle(job, before).await;
             unreadable.set(job, after);
@@ -137,7 +170,6 @@ impl Round<'_> {
     /// Returns what has become of a job; `None` if nothing remains to be done or told.
     async fn settle(&mut self, id: JobId, before: Standing) -> Option<Standing> {
         let cluster = self.cluster;
-        cluster.store.state.repair_turn().await;
         let (place, is_buried) = cluster.replica.with_state(|state| {
             let job = state.queue.find_job(id)?;
             let stats = state.queue.stats_of_job(id, &job, state.queue.now());

@@ -13,6 +13,8 @@ const FULL_FIX: &str =
     "free disk space outside of its data directory, enlarge the volume, or let workers finish jobs";
 const BLOCKED_FIX: &str = "free disk space outside of its data directory, or enlarge the volume. Deleting jobs does not help while its log is blocked";
 const INODES_FIX: &str = "delete files outside of its data directory. `df -i` shows the inodes";
+const SHARED_FIX: &str =
+    "move the copy of its data directory to another volume, or free disk space";
 const SNAPSHOT_FIX: &str =
     "free disk space, or empty its data directory and replace it while the others have a quorum";
 const SLOW_FIX: &str =
@@ -29,6 +31,12 @@ impl Operator {
     pub(super) fn health_problems(&self, member: u64) -> Vec<Problem> {
         let health = self.member.health();
         let mut problems = Vec::from_iter(self.disk_problem(member, &health));
+        if let mib @ 1.. = self.server.facts.storage.unclaimed_bytes() >> 20 {
+            let text = format!(
+                "{mib} MiB of the files of member {member} are holes or shared with a copy, and there is too little space to allocate them, so a full disk would stop its workers"
+            );
+            problems.push(ProblemKind::DiskFull.found(text, SHARED_FIX));
+        }
         problems.extend(late_timers(&health));
         problems.extend(health.damage);
         for (why, effect) in [
@@ -88,7 +96,9 @@ fn late_timers(health: &MemberHealth) -> Option<Problem> {
         "delayed jobs, expiries or scheduled runs are more than a minute late".to_owned();
     let members = Vec::from_iter(health.without_timer_room.iter().map(|id| format!("member {id}")));
     let fix = match members.is_empty() {
-        true => "end the shortage that the other problems name, or let workers finish jobs",
+        true => {
+            "wait for it to catch up. If that takes minutes, check the memory and the disks, and add workers"
+        }
         false => {
             text += &format!(
                 ", because their jobs fit neither in the memory nor on the disk of {}",
