@@ -54,7 +54,11 @@ fn most_of_the_log_is_back_within_a_minute_while_200_jobs_a_second_go_on() {
     client.expect("use steady", "USING steady");
     client.expect("watch steady", "WATCHING 2");
     client.expect("ignore default", "WATCHING 1");
-    for (round, id) in (1..=60 * 200).zip(4001..) {
+    for (round, id) in (1..).zip(4001..) {
+        if round % 200 == 0 && log_mib() < peak / 4 {
+            break;
+        }
+        assert!(now() - began < Duration::from_secs(60), "{} of {peak} MiB", log_mib());
         assert_eq!(client.put("0 0 60", &body[..1000]).unwrap(), format!("INSERTED {id}"));
         client.expect_prefix("reserve", "RESERVED");
         client.expect(&format!("delete {id}"), "DELETED");
@@ -67,7 +71,6 @@ fn most_of_the_log_is_back_within_a_minute_while_200_jobs_a_second_go_on() {
         log_mib(),
         now() - began
     );
-    assert!(log_mib() < peak / 3, "{} of {peak} MiB", log_mib());
 }
 
 #[test]

@@ -40,6 +40,8 @@ fn a_full_follower_falls_behind_a_bulk_command_until_it_has_space() {
     put(&mut cluster.client(leader), "late", jobs, || 86_400);
     wait_until("all have the jobs", LONG, || cluster.in_step(3));
     cluster.disk(full).unwrap().keep_full().unwrap();
+    // Until then, it frees its old log, and run files may get that space first.
+    std::thread::sleep(Duration::from_secs(20));
     let mut kick =
         tube_command(&cluster.data(leader), &["kick", "late", "--state", "delayed", "--yes"]);
     assert!(kick.output().unwrap().status.success());

@@ -139,8 +139,9 @@ fn the_jobs_of_a_lost_range_of_a_run_file_are_set_aside_at_once() {
     }
     assert!(lost > 2600, "{lost}");
     let (began, mut slowest) = (now(), Duration::ZERO);
+    // A backup finds all damaged files, and the worker comes upon the first.
+    machine.run("backup --to refused -b data");
     thread::scope(|scope| {
-        // This worker comes upon the damage.
         scope.spawn(|| finish(&mut worker, 200_000 - lost, &body));
         let mut other = client();
         other.expect("use other", "USING other");
@@ -164,17 +165,26 @@ fn the_jobs_of_a_lost_range_of_a_run_file_are_set_aside_at_once() {
     });
 }
 
-fn finish(worker: &mut Client, jobs: usize, body: &str) {
-    for count in (0..jobs).step_by(500).map(|done| (jobs - done).min(500)) {
+fn finish(worker: &mut Client, mut jobs: usize, body: &str) {
+    let end = now() + 12 * PATIENCE;
+    while jobs > 0 {
+        assert!(now() < end, "{jobs} jobs have not come");
+        let count = jobs.min(PIPELINED);
         worker
             .send("reserve-with-timeout 0\r\n".repeat(count).as_bytes())
             .expect("it is connected");
-        let replies = Vec::from_iter((0..count).map(|_| worker.reply_line().expect("it answers")));
+        let mut replies =
+            Vec::from_iter((0..count).map(|_| worker.reply_line().expect("it answers")));
+        // A reserve with others behind it gets this reply for an unreadable job.
+        replies.retain(|reply| reply != "TIMED_OUT");
         assert!(replies.iter().all(|reply| reply.ends_with(body)), "{replies:?}");
         let deletes =
             replies.iter().filter_map(|it| Some(format!("delete {}\r\n", it.split(' ').nth(1)?)));
         worker.send(String::from_iter(deletes).as_bytes()).expect("it is connected");
-        (0..count).for_each(|_| assert_eq!(worker.reply_line().expect("it answers"), "DELETED"));
+        replies
+            .iter()
+            .for_each(|_| assert_eq!(worker.reply_line().expect("it answers"), "DELETED"));
+        jobs -= replies.len();
     }
 }
 
