@@ -47,10 +47,13 @@ fn most_of_the_log_is_back_within_a_minute_while_200_jobs_a_second_go_on() {
         let files = std::fs::read_dir(host.path("data/wal")).unwrap().flatten();
         files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20
     };
-    let peak = log_mib();
     // The others stay, with 9 MB.
-    (1..=3850).for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
-    let began = now();
+    client
+        .send(String::from_iter((1..=3850).map(|id| format!("delete {id}\r\n"))).as_bytes())
+        .unwrap();
+    (0..3850).for_each(|_| assert_eq!(client.reply_line().unwrap(), "DELETED"));
+    let (peak, began) = (log_mib(), now());
+    assert!(peak > 200, "{peak} MiB");
     client.expect("use steady", "USING steady");
     client.expect("watch steady", "WATCHING 2");
     client.expect("ignore default", "WATCHING 1");

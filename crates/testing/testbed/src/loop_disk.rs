@@ -237,19 +237,20 @@ impl Drop for Occupant {
 
 /// Writes until the disk is full.
 fn take_up(file: &mut File) -> io::Result<()> {
-    for size in [1 << 20, 4096, 1] {
-        loop {
-            match file.write_all(&NOISE[..size]).and_then(|()| file.sync_all()) {
-                Ok(()) => {}
-                Err(error) if error.kind() == ErrorKind::StorageFull => break,
-                Err(error) => return Err(error),
-            }
-            if size < 4096 {
-                break;
-            }
+    const LARGE: usize = 1 << 20;
+    const SMALL: usize = 4096;
+    // Returns whether the disk is full before `count` pieces of this size are written.
+    let mut fills = |size: usize, count: usize| {
+        let written = (0..count)
+            .try_for_each(|_| file.write_all(&NOISE[..size]).and_then(|()| file.sync_all()));
+        match written {
+            Err(error) if error.kind() == ErrorKind::StorageFull => Ok(true),
+            written => written.map(|()| false),
         }
-    }
-    Ok(())
+    };
+    // Small pieces would need minutes for the space that the server frees meanwhile.
+    while fills(LARGE, usize::MAX)? && !fills(SMALL, LARGE / SMALL)? {}
+    fills(1, 1).map(drop)
 }
 
 impl Drop for LoopDisk {
