@@ -1,10 +1,9 @@
 //! The trait [`Disk`], and the real one.
 //!
-//! Only this module uses `std::fs`. Nothing is buffered here: written bytes are in the page cache
+//! Only this file uses `std::fs`. Nothing is buffered here: written bytes are in the page cache
 //! when a call returns, and on the disk after a sync. The other implementation is `SimDisk` in
 //! `beanpole_testing`, which simulates power failures.
 
-pub mod btrfs;
 mod small_file;
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -205,19 +204,6 @@ pub trait Disk: Send + Sync {
 
     /// Whether the file system of `dir` has too few inodes left for the files of a server.
     fn lacks_inodes(&self, _dir: &Path) -> bool {
-        false
-    }
-
-    /// Has a [plain btrfs](btrfs) overwrite the future files and folders of `dir` in place, which needs no free space.
-    fn forbid_copies(&self, _dir: &Path) {}
-
-    /// Whether a file predates [`forbid_copies`](Self::forbid_copies) in its directory, so that a new one would be better.
-    fn is_still_copied(&self, _path: &Path) -> bool {
-        false
-    }
-
-    /// Whether btrfs keeps no checksums for this file, but would for a new one in its directory.
-    fn lacks_checksums(&self, _path: &Path) -> bool {
         false
     }
 
@@ -487,18 +473,6 @@ impl Disk for RealDisk {
     fn lacks_inodes(&self, dir: &Path) -> bool {
         // A file system without a fixed number reports none at all.
         rustix::fs::statvfs(dir).is_ok_and(|found| found.f_files > 0 && found.f_favail < INODES_MIN)
-    }
-
-    fn forbid_copies(&self, dir: &Path) {
-        btrfs::mark_if_plain(dir);
-    }
-
-    fn is_still_copied(&self, path: &Path) -> bool {
-        btrfs::marks(path) == Some((false, true))
-    }
-
-    fn lacks_checksums(&self, path: &Path) -> bool {
-        btrfs::marks(path) == Some((true, false))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {

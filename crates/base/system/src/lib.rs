@@ -3,6 +3,7 @@
 //! Only this crate calls the system for them, so that tests and the [simulation](simulated) can replace them.
 //! Begin with [`disk`] and [`memory`].
 
+pub mod btrfs;
 pub mod busy_time;
 pub mod bytes_at;
 pub mod chain;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use beanpole_cold::RunOptions;
 use beanpole_queue::Level;
+use beanpole_system::btrfs;
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::{Clock, since_boot};
 use beanpole_system::disk::Disk;
@@ -404,7 +405,7 @@ impl Opening {
         // may need their space.
         found.remove_unlisted(checkpoints)?;
         // This is for `identity`. The folder of the run files exists by now, so they keep their checksums on any btrfs.
-        self.disk.forbid_copies(&self.dir);
+        btrfs::mark_if_plain(&*self.disk, &self.dir);
         checkpoints.adopt_old_reserve(&self.dir.join("reserve"))?;
         // The log comes before run files, which are optional. The keeper repeats this, and reports an error.
         drop(wal.files().own(LogNeeds::default()));

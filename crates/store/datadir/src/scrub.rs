@@ -19,8 +19,9 @@ use beanpole_cold::RunUid;
 use beanpole_system::chain::Chain;
 use beanpole_system::{offload, periodic};
 use beanpole_wal::error::StorageError;
-use beanpole_wal::identity::DataDirectory;
+use beanpole_wal::identity::{DataDirectory, PARTS};
 use beanpole_wal::lock::Whereabouts;
+use beanpole_wal::redundancy;
 use beanpole_wal::wal::Segments;
 
 const FILE: &str = "scrub";
@@ -203,7 +204,7 @@ impl Scrubber {
             }
         }
         errors.extend(directory.lock().require_access().err());
-        let followed = directory.lock().follow_redundancy();
+        let followed = redundancy::follow(&*self.damage.files.disk, &self.damage.files.dir, &PARTS);
         if let Err(error) = followed.and_then(|()| self.segments.keep_checksums()) {
             tracing::warn!(target: "beanpole", "cannot restore the checksums of btrfs: {}", Chain(&error));
         }

@@ -24,9 +24,11 @@ use crate::flipped_bit::{self, Sums};
 use crate::head;
 use crate::lock::{self, Held, Whereabouts};
 use crate::privacy;
+use crate::redundancy;
 use crate::search::list_if_there;
+use beanpole_system::btrfs;
 use beanpole_system::bytes_at::{u32_at, u64_at, u128_at};
-use beanpole_system::disk::{BLOCK_BYTES, Disk, DiskLock, RealDisk, btrfs, is_full, replace_file};
+use beanpole_system::disk::{BLOCK_BYTES, Disk, DiskLock, RealDisk, is_full, replace_file};
 use beanpole_system::named_path;
 
 const NAME: &str = "identity";
@@ -109,7 +111,7 @@ impl DataDirectory {
             create(&*disk, path)?;
         }
         let lock = hold(&*disk, path)?;
-        keep_checksums(&*disk, path)?;
+        redundancy::keep_checksums(&*disk, path, &[&[NAME, "credentials"][..], &PARTS].concat())?;
         // Read again under the lock: another server may have started here meanwhile.
         let identity = match read(&*disk, path)? {
             Some(identity) => identity,
@@ -196,19 +198,6 @@ impl DataDirectory {
     /// Another process has locked a new one, or an error of the disk.
     pub fn restore_lock(&self) -> Result<bool, StorageError> {
         locked(self.lock.renew(&*self.disk, &self.path), &self.path)
-    }
-
-    /// Has new files keep the checksums of btrfs, if it has got another disk since the start.
-    ///
-    /// # Errors
-    /// An error of the disk.
-    pub fn follow_redundancy(&self) -> Result<(), StorageError> {
-        let Some(real) = self.disk.machine_path(&self.path) else { return Ok(()) };
-        let folders = [&PARTS.map(|part| real.join(part))[..], &[real]].concat();
-        if btrfs::unmark_if_redundant(&folders).context(Part::Directory, "change", &self.path)? {
-            tracing::warn!(target: "beanpole", "btrfs now has several disks or copies, so new files keep their checksums. The next start replaces the older ones");
-        }
-        Ok(())
     }
 
     /// Checks that a start could write to the directory, its folders and the lock file.
@@ -306,21 +295,6 @@ impl DataDirectory {
             self.sums.allow();
         }
     }
-}
-
-/// Replaces the files that 0.7.0 has left without the checksums of btrfs, or that are from before a disk was added.
-fn keep_checksums(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    let Some(real) = disk.machine_path(path) else { return Ok(()) };
-    let names = [&[NAME, "credentials"][..], &PARTS].concat();
-    let restored = btrfs::restore_checksums(&real, &names);
-    let (files, staying) = restored.context(Part::Directory, "replace the files of", path)?;
-    if files > 0 {
-        tracing::info!(target: "beanpole", files, "replaced the files for which btrfs kept no checksums");
-    }
-    if staying > 0 {
-        tracing::warn!(target: "beanpole", files = staying, "the disk is too full to replace the files for which btrfs keeps no checksums. Free disk space, and restart");
-    }
-    Ok(())
 }
 
 /// Creates the directory for a new queue, if it is missing.
@@ -426,7 +400,7 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, identity: &Identity) -> Result
     let mut block = [0; BLOCK_BYTES];
     block[..FILE_BYTES].copy_from_slice(&bytes);
     let written = match replace_file(disk, path, NAME, &block) {
-        Err(error) if is_full(&error) && !disk.lacks_checksums(&path.join(NAME)) => {
+        Err(error) if is_full(&error) && !btrfs::lacks_checksums(disk, &path.join(NAME)) => {
             write_in_place(disk, path, &bytes)
         }
         written => written,

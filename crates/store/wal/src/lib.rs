@@ -17,6 +17,7 @@ pub mod lock;
 mod owner;
 pub mod privacy;
 pub mod receiving;
+pub mod redundancy;
 pub mod search;
 pub mod short_lives;
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::format::{self, CheckpointInfo};
 use super::reader::CheckpointReader;
 use crate::background::BackgroundHandle;
 use crate::error::{Context, Fault, Part, StorageError};
+use beanpole_system::btrfs;
 use beanpole_system::disk::{Disk, DiskFile, remove_if_there};
 
 /// The number of checkpoints that are kept.
@@ -56,7 +57,7 @@ impl Checkpoints {
         background: BackgroundHandle,
     ) -> Result<Self, StorageError> {
         disk.create_dir(dir).context(Part::Checkpoint, "create", dir)?;
-        disk.forbid_copies(dir);
+        btrfs::mark_if_plain(&*disk, dir);
         for name in disk.list(dir).context(Part::Checkpoint, "list", dir)? {
             if format::is_draft_name(&name) {
                 let path = dir.join(name);

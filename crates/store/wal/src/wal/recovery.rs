@@ -26,6 +26,7 @@ use super::types::next_after;
 use super::writer::{REST_PART, SEAL_BYTES, Writer};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Context, Fault, Part, StorageError};
+use beanpole_system::btrfs;
 use beanpole_system::disk::DiskFile;
 
 /// The most that is saved of a torn tail.
@@ -34,7 +35,7 @@ const TORN_BYTES_MAX: u64 = 1 << 20;
 /// Reads the log, makes it durable, and returns a writer that continues it.
 pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), StorageError> {
     shared.disk.create_dir(&shared.dir).context(Part::Log, "create", &shared.dir)?;
-    shared.disk.forbid_copies(&shared.dir);
+    btrfs::mark_if_plain(&*shared.disk, &shared.dir);
     let mut survey = Survey::take(shared)?;
     let mut hard = open_hard(shared, &survey)?;
     let mut chain = survey.chain(hard.state(), shared)?;
@@ -242,7 +243,8 @@ impl Copy<'_> {
         replay: &Replay,
         needed_bytes: u64,
     ) -> Result<(OpenSegment, u32), StorageError> {
-        let old = self.old.filter(|(_, found)| !self.shared.disk.lacks_checksums(&found.path));
+        let old =
+            self.old.filter(|(_, found)| !btrfs::lacks_checksums(&*self.shared.disk, &found.path));
         let Some((old, found)) = old else {
             return Err(Part::Log.fault(&self.shared.dir, Fault::Full { needed_bytes }));
         };

@@ -15,6 +15,7 @@ use super::types::{LogNeeds, OwnedLog};
 use crate::allocation;
 use crate::background::{Lane, ZeroFill, once};
 use crate::error::{Context, Fault, Part, StorageError};
+use beanpole_system::btrfs;
 use beanpole_system::disk::{DiskFile, is_full, remove_if_there};
 use beanpole_system::draft::DraftFile;
 
@@ -155,13 +156,14 @@ impl Shared {
     /// Whether btrfs would treat a new file better. It is worth waiting for space only to get checksums.
     pub(super) fn is_outmoded(&self, path: &Path) -> bool {
         let has_room = || self.room_bytes() / FILES_MIN >= self.options.segment_bytes_first;
-        self.disk.lacks_checksums(path) || self.disk.is_still_copied(path) && has_room()
+        btrfs::lacks_checksums(&*self.disk, path)
+            || btrfs::is_still_copied(&*self.disk, path) && has_room()
     }
 
     /// Removes the spares for which btrfs keeps no checksums, although it should.
     pub(super) fn remove_unchecked_spares(&self) -> Result<(), StorageError> {
         let mut paths = Vec::from_iter(self.spares.lock().ready.iter().map(|it| it.path.clone()));
-        paths.retain(|path| self.disk.lacks_checksums(path));
+        paths.retain(|path| btrfs::lacks_checksums(&*self.disk, path));
         let is_unchecked = |spare: &mut Spare| paths.contains(&spare.path);
         let removed = Vec::from_iter(self.spares.lock().ready.extract_if(.., is_unchecked));
         removed.into_iter().try_for_each(|spare| self.remove_later(spare.path))

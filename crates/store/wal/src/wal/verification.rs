@@ -11,6 +11,7 @@ use super::segment::{self, HEAD_BYTES, Head};
 use super::shared::Shared;
 use crate::Owner;
 use crate::error::{Context, Part, StorageError};
+use beanpole_system::btrfs;
 use beanpole_system::disk::DiskFile;
 
 /// The segments of a log, for another thread. It does not keep the log from being closed.
@@ -76,7 +77,7 @@ impl Segments {
     pub fn keep_checksums(&self) -> Result<(), StorageError> {
         self.0.remove_unchecked_spares()?;
         let current = self.0.index.lock().state().current_segment;
-        if self.0.disk.lacks_checksums(&self.0.dir.join(segment::name(current))) {
+        if btrfs::lacks_checksums(&*self.0.disk, &self.0.dir.join(segment::name(current))) {
             self.retire(current);
         }
         Ok(())

@@ -22,6 +22,7 @@ use crate::wal::lanes::Write;
 use crate::wal::record::{self, Frame, Kind};
 use crate::wal::segment::{HEAD_BYTES, Head, Segment};
 use crate::wal::shared::{Shared, Spare};
+use beanpole_system::btrfs;
 use beanpole_system::disk::{BLOCK_BYTES, is_full};
 
 /// The length of a segment for a long entry is a multiple of this.
@@ -91,7 +92,7 @@ impl Writer {
         }
         let Shared { disk, dir, options, own_hard, .. } = &*self.shared;
         let is_lost = Hard::open(&**disk, dir, options.owner).is_err();
-        if is_lost || disk.lacks_checksums(&dir.join(hard::NAME)) {
+        if is_lost || btrfs::lacks_checksums(&**disk, &dir.join(hard::NAME)) {
             match own_hard.recreate(&mut self.hard, &**disk, dir) {
                 Err(error) if is_full(&error) => return Ok(Room::Missing),
                 created => created.context(Part::Log, "create", &dir.join(hard::NAME))?,

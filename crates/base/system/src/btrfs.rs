@@ -4,32 +4,48 @@
 //! tell a good copy from a stale one, and silently serves either. So files are marked only on a *plain* file system, which
 //! is known to have one device and one copy of the data. A new file is marked if its directory is.
 
-use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::IFlags;
+use rustix::fs::{IFlags, Mode, OFlags};
 use rustix::io::Errno;
 
-use super::{Disk, RealDisk, is_full, private, remove_if_there};
+use crate::disk::{self, Disk, RealDisk, is_full, remove_if_there};
 
 const MAGIC: u32 = 0x9123_683e;
+
+/// A file is copied in pieces of this length.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// The most that is read of a file of the kernel, bytes.
+const INFO_BYTES_MAX: u64 = 4096;
 
 /// The depth of the folders in a data directory.
 const DEPTH_MAX: usize = 3;
 
-/// Marks a directory if the file system is plain. Otherwise removes a mark, which it may have inherited.
-pub(super) fn mark_if_plain(dir: &Path) {
-    let Some((opened, flags)) = flags(dir) else { return };
+/// Marks a directory if the file system is plain, so that its future files are overwritten in place. Otherwise removes a
+/// mark, which it may have inherited.
+pub fn mark_if_plain(disk: &dyn Disk, dir: &Path) {
+    let Some((opened, flags)) = disk.machine_path(dir).and_then(|dir| flags(&dir)) else { return };
     let wanted = if is_plain(&opened) { flags | IFlags::NOCOW } else { flags - IFlags::NOCOW };
     // Without the mark, the directory is still usable. A server tries again to remove one.
     let _ = rustix::fs::ioctl_setflags(&opened, wanted);
 }
 
+/// Whether a file lacks the mark that a new one in its directory would have.
+pub fn is_still_copied(disk: &dyn Disk, path: &Path) -> bool {
+    disk.machine_path(path).and_then(|path| marks(&path)) == Some((false, true))
+}
+
+/// Whether btrfs keeps no checksums for a file, but would for a new one in its directory.
+pub fn lacks_checksums(disk: &dyn Disk, path: &Path) -> bool {
+    disk.machine_path(path).and_then(|path| marks(&path)) == Some((true, false))
+}
+
 /// Whether a file and its directory are marked; `None` if they are not on btrfs.
-pub(super) fn marks(path: &Path) -> Option<(bool, bool)> {
+fn marks(path: &Path) -> Option<(bool, bool)> {
     let is_marked = |path| flags(path).map(|(_, flags)| flags.contains(IFlags::NOCOW));
     is_marked(path).zip(path.parent().and_then(is_marked))
 }
@@ -84,10 +100,10 @@ pub fn restore_checksums(dir: &Path, names: &[&str]) -> io::Result<(usize, usize
 fn find_marked(path: &Path, depth: usize, marked: &mut Vec<PathBuf>) -> io::Result<()> {
     if path.is_dir() && depth > 0 {
         flags(path).as_ref().map(unmark).transpose()?;
-        for entry in fs::read_dir(path)? {
-            find_marked(&entry?.path(), depth - 1, marked)?;
+        for name in RealDisk.list(path)? {
+            find_marked(&path.join(name), depth - 1, marked)?;
         }
-    } else if path.is_file() && !path.is_symlink() && marks(path) == Some((true, false)) {
+    } else if path.is_file() && !path.is_symlink() && lacks_checksums(&RealDisk, path) {
         marked.push(path.to_owned());
     }
     Ok(())
@@ -99,23 +115,27 @@ fn replace_by_copy(path: &Path) -> io::Result<()> {
     let draft = path.with_file_name("checksummed.new");
     remove_if_there(&RealDisk, &draft)?;
     let copy = || {
-        let (mut old, mut new) =
-            (File::open(path)?, private().write(true).create_new(true).open(&draft)?);
-        let metadata = old.metadata()?;
-        io::copy(&mut old, &mut new)?;
-        new.set_permissions(metadata.permissions())?;
+        let (old, new, metadata) =
+            (disk::open_to_read(path)?, RealDisk.create(&draft)?, path.metadata()?);
+        let mut buffer = vec![0; PIECE_BYTES];
+        for offset in (0..metadata.len()).step_by(PIECE_BYTES) {
+            let piece = &mut buffer[..(metadata.len() - offset).min(PIECE_BYTES as u64) as usize];
+            old.read_exact_at(piece, offset)?;
+            new.write_all_at(piece, offset)?;
+        }
+        disk::set_mode(&draft, metadata.mode())?;
         if rustix::process::geteuid().is_root() {
-            fchown(&new, Some(metadata.uid()), Some(metadata.gid()))?;
+            chown(&draft, Some(metadata.uid()), Some(metadata.gid()))?;
         }
         new.sync_all()?;
-        fs::rename(&draft, path)
+        RealDisk.rename(&draft, path)
     };
-    copy().inspect_err(|_| drop(fs::remove_file(&draft)))?;
+    copy().inspect_err(|_| drop(RealDisk.remove(&draft)))?;
     RealDisk.sync_dir(path.parent().unwrap_or(path))
 }
 
 /// Returns whether it has removed a mark.
-fn unmark((opened, flags): &(File, IFlags)) -> io::Result<bool> {
+fn unmark((opened, flags): &(OwnedFd, IFlags)) -> io::Result<bool> {
     if !flags.contains(IFlags::NOCOW) {
         return Ok(false);
     }
@@ -127,13 +147,13 @@ fn unmark((opened, flags): &(File, IFlags)) -> io::Result<bool> {
 }
 
 /// The open file or directory and its attributes, if it is on btrfs.
-fn flags(path: &Path) -> Option<(File, IFlags)> {
+fn flags(path: &Path) -> Option<(OwnedFd, IFlags)> {
     rustix::fs::statfs(path).ok().filter(|found| found.f_type as u32 == MAGIC)?;
-    let file = File::open(path).ok()?;
+    let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
     rustix::fs::ioctl_getflags(&file).ok().map(|flags| (file, flags))
 }
 
-fn is_plain(opened: &File) -> bool {
+fn is_plain(opened: &OwnedFd) -> bool {
     Mount::of(opened).and_then(|mount| mount.may_mark()) == Some(true)
 }
 
@@ -144,10 +164,11 @@ struct Mount {
 }
 
 impl Mount {
-    fn of(opened: &File) -> Option<Self> {
-        let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", opened.as_raw_fd())).ok()?;
+    fn of(opened: &OwnedFd) -> Option<Self> {
+        let info = read_info(format!("/proc/self/fdinfo/{}", opened.as_raw_fd()).as_ref())?;
         let id = format!("{} ", info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim());
-        let lines = BufReader::new(File::open("/proc/self/mountinfo").ok()?).split(b'\n');
+        let lines =
+            BufReader::new(disk::open_stream("/proc/self/mountinfo".as_ref()).ok()?).split(b'\n');
         let line = lines.map_while(Result::ok).find(|line| line.starts_with(id.as_bytes()))?;
         let line = String::from_utf8_lossy(&line);
         let mut fields = line.split_once(" - ")?.1.split(' ').skip(1).map(str::to_owned);
@@ -175,8 +196,8 @@ fn has_one_copy_on(sysfs: &Path, source: &str) -> Option<bool> {
     let wanted = source.rsplit('/').next()?;
     let has_source = |dir: &PathBuf| {
         names(dir.join("devices")).iter().any(|device| {
-            let mapped = fs::read_to_string(dir.join("devices").join(device).join("dm/name"));
-            device == wanted || mapped.is_ok_and(|name| name.trim_end() == wanted)
+            let mapped = read_info(&dir.join("devices").join(device).join("dm/name"));
+            device == wanted || mapped.is_some_and(|name| name.trim_end() == wanted)
         })
     };
     let dir = names(sysfs.to_owned()).into_iter().map(|uuid| sysfs.join(uuid)).find(has_source)?;
@@ -188,6 +209,10 @@ fn has_one_copy_on(sysfs: &Path, source: &str) -> Option<bool> {
         true => Some(false),
         false => profiles.iter().any(|it| it == "single").then_some(true),
     }
+}
+
+fn read_info(path: &Path) -> Option<String> {
+    String::from_utf8(disk::read_small_file(path, INFO_BYTES_MAX).ok()?.bytes).ok()
 }
 
 #[cfg(test)]
@@ -212,9 +237,11 @@ mod tests {
         ] {
             let sysfs = tempfile::tempdir().unwrap();
             let dir = sysfs.path().join("uuid");
-            paths.iter().for_each(|path| fs::create_dir_all(dir.join(path)).unwrap());
-            if fs::create_dir(dir.join("devices/dm-0/dm")).is_ok() {
-                fs::write(dir.join("devices/dm-0/dm/name"), "crypt\n").unwrap();
+            paths.iter().for_each(|path| RealDisk.create_dir(&dir.join(path)).unwrap());
+            let mapped = dir.join("devices/dm-0/dm");
+            if paths.contains(&"devices/dm-0") {
+                RealDisk.create_dir(&mapped).unwrap();
+                disk::replace_file(&RealDisk, &mapped, "name", b"crypt\n").unwrap();
             }
             assert_eq!(has_one_copy_on(sysfs.path(), source), is_plain, "{source} {paths:?}");
         }
