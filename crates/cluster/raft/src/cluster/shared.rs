@@ -92,10 +92,7 @@ pub(crate) struct Cluster {
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
     pub(crate) repair: RepairState,
-    pub(crate) space_reports: Mutex<SpaceReports>,
-    pub(crate) timer_room: Mutex<TimerRoom>,
-    /// On the leader, the tubes whose scheduled runs wait for room, with the boot times since when they do.
-    pub(crate) held_runs: Mutex<BTreeMap<TubeName, Duration>>,
+    pub(crate) shortages: Shortages,
     pub(crate) known: Mutex<KnownFindings>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,
@@ -136,6 +133,15 @@ pub(crate) struct Cluster {
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Executes operators' changes to tubes and jobs while this member leads.
     pub(crate) delegate: OnceLock<Weak<dyn Delegate>>,
+}
+
+/// What this member knows about a lack of disk space in the cluster.
+#[derive(Default)]
+pub(crate) struct Shortages {
+    pub(crate) space_reports: Mutex<SpaceReports>,
+    pub(crate) timer_room: Mutex<TimerRoom>,
+    /// On the leader, the tubes whose scheduled runs wait for room, with the boot times since when they do.
+    pub(crate) held_runs: Mutex<BTreeMap<TubeName, Duration>>,
 }
 
 impl Cluster {

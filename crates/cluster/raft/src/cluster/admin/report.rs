@@ -275,7 +275,7 @@ impl Cluster {
 
     /// Puts need a quorum with disk space. If they have none anyway, a member may stop, for example to get a larger disk.
     fn why_puts_need_this_member(&self, status: &ClusterStatus) -> Option<String> {
-        let full = self.space_reports.lock().full_members(since_boot());
+        let full = self.shortages.space_reports.lock().full_members(since_boot());
         let full_or_this = &full | &Members::from([self.member()]);
         let is_needed = self.store.gauges.has_room()
             && Votes::without(status, &full).is_quorum()

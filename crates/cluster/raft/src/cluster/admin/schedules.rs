@@ -25,7 +25,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             match cluster.leads() {
                 true => tokio::time::sleep(cluster.propose_turns()).await,
                 false => {
-                    cluster.held_runs.lock().clear();
+                    cluster.shortages.held_runs.lock().clear();
                     std::future::pending().await
                 }
             }
@@ -69,7 +69,7 @@ impl Cluster {
         let gauges = &self.store.gauges;
         let has_space = || !gauges.awaits_space(&[0]) && gauges.admits(&[0]);
         let has_room = due.is_empty() || self.replica.memory().jobs_room() > 0 && has_space();
-        let (before, now) = (std::mem::take(&mut *self.held_runs.lock()), since_boot());
+        let (before, now) = (std::mem::take(&mut *self.shortages.held_runs.lock()), since_boot());
         let mut held = BTreeMap::new();
         due.retain(|turn| {
             let (Part::Scheduled { tube, .. } | Part::ScheduledInZone { tube, .. }) = turn else {
@@ -82,14 +82,14 @@ impl Cluster {
             held.extend(waits.then(|| (tube.clone(), before.get(tube).copied().unwrap_or(now))));
             !waits
         });
-        *self.held_runs.lock() = held;
+        *self.shortages.held_runs.lock() = held;
     }
 
     /// On the leader, the longest time that a timer or a scheduled run has waited.
     pub(super) fn timer_lateness(&self) -> Duration {
         let now = self.clock.now();
         let of_timers = self.replica.with_state(|state| state.queue.timer_lateness(now));
-        let held_since = self.held_runs.lock().values().min().copied();
+        let held_since = self.shortages.held_runs.lock().values().min().copied();
         let of_runs = held_since.map_or(Duration::ZERO, |since| since_boot().saturating_sub(since));
         if self.leads() { of_timers.max(of_runs) } else { Duration::ZERO }
     }

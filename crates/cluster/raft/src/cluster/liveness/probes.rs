@@ -171,7 +171,7 @@ impl Cluster {
         }
         let has_advanced = Some(probe.durable) > self.rollbacks.highest(member);
         if has_advanced || probe.durable >= self.replica.applied_index() {
-            self.space_reports.lock().note_writing(member, since_boot());
+            self.shortages.space_reports.lock().note_writing(member, since_boot());
         }
         self.rollbacks.reached(member, probe.durable);
         self.rollbacks.set(member, probe.is_rolled_back);

@@ -47,7 +47,7 @@ impl Cluster {
         sender: u64,
         report: SpaceReport,
     ) -> SpaceAnswer {
-        let mut reports = self.space_reports.lock();
+        let mut reports = self.shortages.space_reports.lock();
         let (own, now) = (self.member(), since_boot());
         reports.note(sender, report.left_bytes, now);
         let voters = self.roster_in_force().voters;

@@ -32,7 +32,7 @@ pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
 impl Cluster {
     /// The members for whose sake timers are held.
     pub(crate) fn members_without_timer_room(&self) -> Members {
-        let mut members = self.timer_room.lock().lacking(since_boot());
+        let mut members = self.shortages.timer_room.lock().lacking(since_boot());
         members.retain(|member| self.address_of(*member).is_some());
         members.extend(self.store.gauges.lacks_room_for_timers().then(|| self.member()));
         members

@@ -302,7 +302,7 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
         }
         kind::TIMER_ROOM => {
             let lacks_room = messages::read(&frame.body).map_err(text)?;
-            cluster.timer_room.lock().note(member, lacks_room, since_boot());
+            cluster.shortages.timer_room.lock().note(member, lacks_room, since_boot());
             Ok(Vec::new())
         }
         kind::REPAIR => {

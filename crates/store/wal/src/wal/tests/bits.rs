@@ -47,8 +47,8 @@ fn damage_each_kind(count: usize) {
         });
         replace_file(&disk, &dir(), "head", &Head { has_sum, ..head() }.encode()).unwrap();
         damage(&format!("format {format}, header of a segment"), "head", 128, &|path| {
-            let mut bytes = disk.bytes(path).unwrap().try_into().unwrap();
-            correct_head(<&mut [u8; _]>::from(&mut bytes));
+            let mut bytes: [u8; 128] = disk.bytes(path).unwrap().try_into().unwrap();
+            correct_head(&mut bytes);
             !matches!(Head::decode(&bytes, path), Ok(None))
         });
         for length in [0, 1000, 16_000] {
