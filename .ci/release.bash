@@ -166,6 +166,16 @@ check_file-systems() {
     labelled_tests file-systems
 }
 
+# Optimized, because the search for a flipped bit would take half an hour otherwise.
+bits_tests() {
+    timeout 1200 cargo test --locked --release --package beanpole-wal --package beanpole-cold --lib -- --ignored --nocapture \
+        $(release_tests | awk '$1 == "bits" { print $2 }')
+}
+
+check_bits() {
+    bits_tests
+}
+
 check_timers() {
     use_release
     labelled_tests timers 4800
