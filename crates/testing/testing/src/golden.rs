@@ -45,7 +45,12 @@ pub fn load(path: &str) -> Pinned {
     parse(&text.unwrap_or_else(|error| panic!("{}: {error}", path.display())))
 }
 
-fn check_against<T: Debug, E: Debug>(
+/// Like [`check`], for the part of a file that this version still writes.
+///
+/// # Panics
+///
+/// As [`check`].
+pub fn check_against<T: Debug, E: Debug>(
     pinned: &Pinned,
     path: &str,
     values: &[(&str, T)],

@@ -10,6 +10,9 @@ use beanpole_testing::golden;
 
 /// The offset of the first record in a segment.
 const FIRST_RECORD_AT: u64 = segment::HEAD_BYTES as u64;
+const RECORDS: &str = "crates/store/wal/src/golden/log_records.txt";
+/// This record is still read, but its sum is no longer written.
+const SUMMED_IN_FORMAT_7: &str = "entry with a sum";
 const SEGMENT: u64 = 4;
 const SEGMENT_BYTES: usize = 1024;
 
@@ -84,8 +87,11 @@ fn records_are_those_that_releases_wrote() {
         ("entry with a sum of all its bytes", Header { has_sum: true, ..header(Kind::Entry, 21) });
     let records = kinds.into_iter().map(|(name, kind)| (name, header(kind, 5)));
     let records: Vec<_> = records.chain([summed]).collect();
-    golden::check(
-        "crates/store/wal/src/golden/log_records.txt",
+    let mut pinned = golden::load(RECORDS);
+    pinned.remove(SUMMED_IN_FORMAT_7);
+    golden::check_against(
+        &pinned,
+        RECORDS,
         &records,
         |header| {
             record(header, &b"hello, and a bit more"[..header.length as usize], FIRST_RECORD_AT).0
@@ -100,8 +106,8 @@ fn records_are_those_that_releases_wrote() {
 #[test]
 fn a_record_with_the_sum_of_format_7_is_read_but_not_corrected() {
     let frame = Frame::new(OWNER, SEGMENT);
-    let mut pinned = golden::load("crates/store/wal/src/golden/log_record_of_format_7.txt");
-    let record = pinned.get_mut("entry with a sum").unwrap();
+    let mut pinned = golden::load(RECORDS);
+    let record = pinned.get_mut(SUMMED_IN_FORMAT_7).unwrap();
     let expected = Header { has_sum: true, ..header(Kind::Entry, 21) };
     assert_eq!(frame.check(record, FIRST_RECORD_AT).unwrap().0, expected);
     record[HEADER_BYTES] ^= 1;
