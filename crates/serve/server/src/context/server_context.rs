@@ -175,14 +175,10 @@ impl ServerContext {
     pub(crate) fn lacks_space_for(&self, action: &Action) -> bool {
         let storage = &self.facts.storage;
         match action {
-            Action::Release { .. }
-            | Action::Bury { .. }
-            | Action::Kick { .. }
-            | Action::KickJob { .. } => storage.refuses_recalls(),
             Action::Use { tube } | Action::Watch { tube } if storage.refuses_tubes() => {
                 self.try_read_local(|queue| Some(!queue.has_tube(tube))).unwrap_or(false)
             }
-            _ => false,
+            _ => action.keeps_jobs() && storage.refuses_recalls(),
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::ids::LogicalTime;
 use crate::level::Level;
-use crate::log::{Action, Batch, Op, OperatorAction, Part};
+use crate::log::{Batch, OperatorAction, Part};
 use crate::state::work::WORK_QUOTA_JOBS;
 use crate::state::{Continuation, Order, Queue, Timer, Timers};
 
@@ -115,18 +115,9 @@ impl Queue {
 
 /// Whether a part changes jobs that stay in the queue.
 fn keeps_jobs(part: &Part) -> bool {
-    let keeps = |op: &Op| {
-        matches!(
-            op.action,
-            Action::Release { .. }
-                | Action::Bury { .. }
-                | Action::Kick { .. }
-                | Action::KickJob { .. }
-        )
-    };
     let changes = |action: &OperatorAction| {
         !action.jobs().is_empty() && !matches!(action, OperatorAction::Delete { .. })
     };
-    matches!(part, Part::Ops { ops, .. } if ops.iter().any(keeps))
+    matches!(part, Part::Ops { ops, .. } if ops.iter().any(|op| op.action.keeps_jobs()))
         || part.operator_action().is_some_and(changes)
 }

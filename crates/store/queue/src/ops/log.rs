@@ -249,6 +249,14 @@ impl Action {
         matches!(self, Self::Early(_))
     }
 
+    /// True if it changes jobs that stay in the queue. A cold one comes into memory for that.
+    pub fn keeps_jobs(&self) -> bool {
+        matches!(
+            self,
+            Self::Release { .. } | Self::Bury { .. } | Self::Kick { .. } | Self::KickJob { .. }
+        )
+    }
+
     /// The size of a put's body or of a scope, bytes; 0 for other actions.
     #[inline]
     pub fn body_bytes(&self) -> usize {
