@@ -6,6 +6,7 @@ use std::process::Command;
 
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_testbed::FileSystem;
+use beanpole_wal::allocation::Unclaimed;
 
 use super::servers::Servers;
 use super::size_tests::start;
@@ -61,7 +62,12 @@ fn workers_finish_on_a_full_disk_after_a_copy_of_the_directory() {
         }
         wait_for_log(|| server.log(), "had holes or shared their blocks");
         // The copy may have outlasted the first round.
-        std::thread::sleep(std::time::Duration::from_secs(2));
+        wait_until("the files have their own blocks", PATIENCE, || {
+            let mut unclaimed = Unclaimed::default();
+            let mut add = |name| unclaimed.add(&RealDisk, &data.join(name)).unwrap();
+            ["identity", "wal", "checkpoints"].into_iter().for_each(&mut add);
+            unclaimed.bytes() == 0
+        });
         disk.keep_full().unwrap();
         worker.must_kill = true;
         let released = (1..300).try_for_each(|priority| worker.release(priority, 200));

@@ -39,9 +39,7 @@ fn a_full_follower_falls_behind_a_bulk_command_until_it_has_space() {
     let full = (leader + 1) % 3;
     put(&mut cluster.client(leader), "late", jobs, || 86_400);
     wait_until("all have the jobs", LONG, || cluster.in_step(3));
-    cluster.disk(full).unwrap().keep_full().unwrap();
-    // Until then, it frees its old log, and run files may get that space first.
-    std::thread::sleep(Duration::from_secs(20));
+    fill(&cluster, full);
     let mut kick =
         tube_command(&cluster.data(leader), &["kick", "late", "--state", "delayed", "--yes"]);
     assert!(kick.output().unwrap().status.success());
@@ -62,7 +60,6 @@ fn a_server_starts_on_a_disk_that_was_filled_after_many_jobs_had_expired() {
     put(&mut cluster.client(0), "old", jobs, || 0);
     expire_old(&cluster, 0);
     wait_until("all have expired", LONG, || count(&cluster, 0, "old", "buried") == jobs);
-    std::thread::sleep(Duration::from_secs(2));
     cluster.kill(0);
     cluster.disk(0).unwrap().keep_full().unwrap();
     cluster.restart(0);
@@ -103,15 +100,15 @@ fn on_full_disks(members: u8, choose_full: fn(usize) -> Vec<usize>) {
     put(&mut client, "other", 10 * BATCH, || delay() + 20);
     wait_until("all have the jobs", LONG, || cluster.in_step(members.into()));
     let full = choose_full(leader);
-    full.iter().for_each(|member| cluster.disk(*member).unwrap().keep_full().unwrap());
-    assert!(now() + Duration::from_secs(2) < due_at, "the puts have taken too long");
-    std::thread::sleep(Duration::from_secs(2));
+    full.iter().for_each(|member| fill(&cluster, *member));
+    assert!(now() < due_at, "the puts have taken too long");
     expire_old(&cluster, leader);
     let mut worker = cluster.client(leader);
     worker.expect("watch due", "WATCHING 2");
     assert!(worker.ask("reserve-with-timeout 0").unwrap() == "TIMED_OUT" || now() >= due_at);
     drop(worker);
 
+    // All jobs become due meanwhile, and no worker takes any.
     std::thread::sleep(due_at + Duration::from_secs(22) - now());
     let began = now();
     let mut worker = cluster.client(leader);
@@ -153,6 +150,19 @@ fn start(members: u8) -> Option<Cluster> {
         Ok(cluster)
     });
     started.inspect_err(|why| left_out(&format!("timers on a full disk: {why}"))).ok()
+}
+
+/// Keeps a member's disk full, and waits until that member has noticed it, and has no old log left to free.
+fn fill(cluster: &Cluster, member: usize) {
+    let checkpoints = || cluster.log(member).matches(" checkpoint index=").count();
+    let (disk, before) = (cluster.disk(member).unwrap(), checkpoints());
+    disk.keep_full().unwrap();
+    wait_until("it has given up on the disk", LONG, || {
+        let problems = cluster.problems(member).unwrap_or_default();
+        checkpoints() >= before + 2
+            && problems.iter().any(|it| it.kind == "disk-full")
+            && disk.free_bytes().unwrap() < 1 << 20
+    });
 }
 
 fn expire_old(cluster: &Cluster, member: usize) {
