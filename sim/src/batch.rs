@@ -66,6 +66,9 @@ const COVERAGE: [&str; 48] = [
     "visitors round",
 ];
 
+/// The same for seeds with the liveness phase.
+const LIVENESS_COVERAGE: [&str; 1] = ["jobs finished with a full member in the quorum"];
+
 /// Memory is not simulated, and a flipped bit rarely hits a body in a run file.
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
@@ -168,11 +171,13 @@ fn run_all(runs: impl Iterator<Item = String> + Send, is_twice: bool) -> Totals 
     totals
 }
 
-pub fn seeds(seeds: RangeInclusive<u64>, is_twice: bool) -> bool {
-    let totals = run_all(seeds.map(|seed| seed.to_string()), is_twice);
+pub fn seeds(seeds: RangeInclusive<u64>, has_liveness: bool, is_twice: bool) -> bool {
+    let (flag, coverage) =
+        if has_liveness { (" --liveness", &LIVENESS_COVERAGE[..]) } else { ("", &COVERAGE[..]) };
+    let totals = run_all(seeds.map(|seed| format!("{seed}{flag}")), is_twice);
     totals.counts.iter().for_each(|(path, count)| println!("{count:>10}  {path}"));
     let missed: Vec<_> =
-        COVERAGE.into_iter().filter(|it| !totals.counts.contains_key(*it)).collect();
+        coverage.iter().copied().filter(|it| !totals.counts.contains_key(*it)).collect();
     if !missed.is_empty() {
         println!("never reached: {}", missed.join(", "));
     }

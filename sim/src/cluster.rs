@@ -86,6 +86,12 @@ impl AgentFlags {
     pub const PATIENT: Self = Self { fail_after: None, ..Self::DEFAULT };
 }
 
+impl Default for Setup {
+    fn default() -> Self {
+        Self::of(3)
+    }
+}
+
 impl Setup {
     pub fn of(members: usize) -> Self {
         Self {

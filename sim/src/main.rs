@@ -2,8 +2,8 @@
 //!
 //! `world` replaces sockets, disks, clocks, threads and random numbers, and `cluster` runs members in it. A seed
 //! chooses a `plan`, whose `run` has `faults`, `failover` checks, the workload and the checks of `beanpole_chaos`,
-//! `actors` for the other features, and a `trial` of the holding rule. `scenarios` are scripts for known cases. `single`
-//! judges one run, and `batch` many.
+//! `actors` for the other features, a `trial` of the holding rule, and the `liveness` phase. `scenarios` are scripts for
+//! known cases. `single` judges one run, and `batch` many.
 
 #[cfg(not(beanpole_sim))]
 compile_error!("build the simulation with sim/run, which sets its compiler flags");
@@ -15,6 +15,7 @@ mod cluster;
 mod declared;
 mod failover;
 mod faults;
+mod liveness;
 mod plan;
 mod run;
 mod scenarios;
@@ -40,6 +41,9 @@ struct Arguments {
     /// Run this scenario instead of random faults, or `all` of them
     #[arg(long, value_name = "NAME")]
     scenario: Option<String>,
+    /// End the random faults with some that never heal. Such a seed has a light load, and no actors
+    #[arg(long, conflicts_with = "scenario")]
+    liveness: bool,
     /// Plant this bug, or `all` in turn. A batch of random seeds then passes if one of them catches it
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
@@ -81,7 +85,7 @@ fn main() -> Result<ExitCode> {
     } else if arguments.bug.is_some() {
         batch::planted(&seeds, bug)
     } else {
-        batch::seeds(seeds, arguments.twice)
+        batch::seeds(seeds, arguments.liveness, arguments.twice)
     };
     Ok(if is_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -104,7 +108,7 @@ fn single(arguments: &Arguments, scenario: Option<&scenarios::Scenario>) -> Resu
     }));
     let outcome = match scenario {
         Some(scenario) => single::scenario(scenario, seed),
-        None => single::seed(seed, command.clone(), !is_json)?,
+        None => single::seed(seed, arguments.liveness, command.clone(), !is_json)?,
     };
     print(&outcome, &command, is_json);
     Ok(outcome.problems.is_empty())

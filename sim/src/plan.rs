@@ -7,7 +7,7 @@ use crate::faults::Kind;
 use crate::trial::{Mishap, Trial};
 use crate::world::{Ending, once_in, pick, within};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Plan {
     pub setup: Setup,
     /// The cluster begins with one member, and the others are added during faults.
@@ -39,11 +39,34 @@ pub struct Plan {
     /// TTRs are lenient around a fault.
     pub faults: Vec<Kind>,
     pub fault_millis: u64,
+    /// The liveness phase follows these faults.
+    pub has_liveness: bool,
 }
 
 impl Plan {
     pub fn draw() -> Self {
-        let members = pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
+        Self::draw_for(pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]))
+    }
+
+    /// The liveness phase lasts for about a minute, so the load is light. Actors would wait for members that stay down.
+    pub fn draw_with_liveness() -> Self {
+        let Self { setup, via_agent, backlog, has_keys, faults, .. } =
+            Self::draw_for(pick(&[3, 3, 3, 5]));
+        Self {
+            setup,
+            via_agent,
+            backlog,
+            has_keys,
+            faults,
+            has_liveness: true,
+            fails_fast: true,
+            commands_per_second: 20,
+            fault_millis: within(1_000..4_000),
+            ..Self::default()
+        }
+    }
+
+    fn draw_for(members: usize) -> Self {
         let setup = Setup {
             has_dns: members > 1 && once_in(3),
             latency_millis: pick(&[(0, 0), (0, 1), (0, 2), (1, 5)]),
@@ -78,6 +101,7 @@ impl Plan {
             early_trial: once_in(5).then(|| Trial::draw(&Mishap::PASSING)),
             late_trial: once_in(3).then(|| Trial::draw(&mishaps(members))),
             fault_millis: within(3_000..8_000),
+            has_liveness: false,
             faults,
             setup,
         }

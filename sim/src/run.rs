@@ -19,6 +19,7 @@ use crate::client::{Outside, PATIENCE};
 use crate::cluster::{AGENT, AgentFlags, Cluster, address};
 use crate::failover;
 use crate::faults::Kind;
+use crate::liveness;
 use crate::plan::Plan;
 use crate::trial::SilentHost;
 use crate::world::{self, Ending, now, observer, once_in, pick, sleep, within};
@@ -40,8 +41,13 @@ struct Run {
 }
 
 /// Runs the seed of the world, and sends its history to `lines`.
-pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<()> {
-    let mut plan = Plan::draw();
+pub async fn run(
+    seed: u64,
+    has_liveness: bool,
+    command: String,
+    lines: SyncSender<Line>,
+) -> Result<()> {
+    let mut plan = if has_liveness { Plan::draw_with_liveness() } else { Plan::draw() };
     tracing::info!("{plan:?}");
     // Servers start until the end of the run, and each reads this file.
     let tokens = plan.has_tokens.then(actors::TokensFile::new).transpose()?.map(Rc::new);
@@ -67,7 +73,7 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
     let run = Rc::new(Run { plan, cluster, lines });
     let sample = |member| spawn_local(Rc::clone(&run).sample(member));
     let samplers: Vec<_> = run.cluster.members().into_iter().map(sample).collect();
-    if run.plan.via_agent || actors::need_agent(&run.plan) {
+    if run.plan.via_agent || has_liveness || actors::need_agent(&run.plan) {
         let flags = if run.plan.fails_fast { AgentFlags::DEFAULT } else { AgentFlags::PATIENT };
         run.cluster.start_agent_with(AGENT, flags, std::future::pending()).await?;
     }
@@ -175,6 +181,12 @@ impl Run {
             let first = pick(&self.plan.faults);
             self.window(first, self.any_second(first)).await?;
             sleep(pick(&[0, 50, 300, 1_000])).await;
+        }
+        if self.plan.has_liveness {
+            let began = now();
+            liveness::run(&self.cluster).await?;
+            self.recover().await?;
+            self.record("Sickness", &self.cluster.members(), began)?;
         }
         Ok(())
     }

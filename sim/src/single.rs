@@ -65,13 +65,13 @@ pub fn scenario(scenario: &Scenario, seed: u64) -> Outcome {
 }
 
 /// With `has_report`, a failure leaves a history and a report.
-pub fn seed(seed: u64, command: String, has_report: bool) -> Result<Outcome> {
+pub fn seed(seed: u64, has_liveness: bool, command: String, has_report: bool) -> Result<Outcome> {
     let (sender, receiver) = sync_channel(LINES_MAX);
     let mut lines = Vec::new();
     let mut outcome = world::run(seed, async {
         let ended = tokio::select! {
             biased;
-            ended = crate::run::run(seed, command, sender) => ended,
+            ended = crate::run::run(seed, has_liveness, command, sender) => ended,
             () = collect(&receiver, &mut lines) => unreachable!("it collects for ever"),
         };
         Outcome::of_world(ended)

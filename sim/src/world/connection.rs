@@ -17,6 +17,7 @@ use super::observer;
 use super::process::{Ending, Process};
 use super::random::{once_in, shuffle, within};
 use super::time::{millis, sleep};
+use super::usage;
 use super::ways::{self, Way};
 
 /// The most bytes of one direction that are written and not read.
@@ -25,6 +26,14 @@ const WINDOW_BYTES: usize = 256 << 10;
 const SHORT_ONCE_IN: u64 = 32;
 /// The time until a lost segment is sent again, milliseconds.
 const RETRANSMISSION: std::ops::Range<u64> = 20..300;
+/// Linux repeats a single lost segment after this time and a round trip, milliseconds. Each further loss doubles that.
+const RETRANSMISSION_MIN: u64 = 200;
+const RETRANSMISSIONS_MAX: u32 = 4;
+/// The kernel gives up a closed socket whose segment has been lost for this long, milliseconds.
+const ORPHAN_LIFE: u64 = 10_000;
+/// A link begins with this, and its dialler sends the purpose after the greeting.
+const LINK_MAGIC: &[u8] = b"bnpl";
+const PURPOSE_OFFSET: usize = 40;
 
 /// A connection, and the side whose next segment is due.
 type Call = (Arc<Pair>, usize);
@@ -48,6 +57,8 @@ struct End {
     error: Option<ErrorKind>,
     silence_limit: Option<u64>,
     heard_at: u64,
+    /// The first bytes that it has sent.
+    head: Vec<u8>,
     wakers: Vec<Waker>,
 }
 
@@ -77,6 +88,7 @@ impl End {
             error: None,
             silence_limit: None,
             heard_at: millis(),
+            head: Vec::new(),
             wakers: Vec::new(),
         }
     }
@@ -126,6 +138,21 @@ fn way(ends: &[End; 2], from: usize) -> Way {
     ways::way(ends[from].process.machine.index, ends[1 - from].process.machine.index)
 }
 
+/// Whether the next segment of a side cannot pass, although the way is not cut.
+fn is_dropped(ends: &[End; 2], from: usize) -> bool {
+    let purpose = ends[0].head.get(PURPOSE_OFFSET).filter(|_| ends[0].head.starts_with(LINK_MAGIC));
+    let is_lost_kind = way(ends, 0).losses.kind.is_some_and(|kind| purpose == Some(&(kind as u8)));
+    let bytes_max = way(ends, from).losses.bytes_max;
+    is_lost_kind
+        || matches!(ends[from].outbox.front(), Some((_, Segment::Data(it))) if it.len() > bytes_max)
+}
+
+/// The time that a segment takes, with its retransmissions.
+fn travel_time(way: Way) -> u64 {
+    let losses = (0..RETRANSMISSIONS_MAX).take_while(|_| way.losses.drops_at_random()).count();
+    way.latency() + (RETRANSMISSION_MIN + 2 * way.millis.1) * ((1 << losses) - 1)
+}
+
 fn room(ends: &[End; 2], from: usize) -> usize {
     WINDOW_BYTES.saturating_sub(ends[from].outbox_bytes + ends[1 - from].inbox.len())
 }
@@ -137,15 +164,18 @@ fn shortened(count: usize) -> usize {
 impl Pair {
     pub(super) fn open(ends: [(Arc<Process>, SocketAddr); 2]) -> (Arc<Self>, [Socket; 2]) {
         let pair = Arc::new(Self(Mutex::new(ends.clone().map(End::new))));
+        ends.iter().for_each(|(process, _)| process.usage.lock().sockets += 1);
         let socket =
             |side: usize| Socket { pair: Arc::clone(&pair), side, process: ends[side].0.clone() };
         (Arc::clone(&pair), [socket(0), socket(1)])
     }
 
     fn send(self: &Arc<Self>, ends: &mut [End; 2], from: usize, segment: Segment) {
-        let due = millis() + way(ends, from).latency();
+        let due = millis() + travel_time(way(ends, from));
         if let Segment::Data(bytes) = &segment {
-            ends[from].outbox_bytes += bytes.len();
+            let end = &mut ends[from];
+            end.outbox_bytes += bytes.len();
+            end.head.extend(bytes.iter().take(PURPOSE_OFFSET + 1 - end.head.len()));
         }
         ends[from].outbox.push_back((due, segment));
         if ends[from].outbox.len() == 1 {
@@ -162,7 +192,11 @@ impl Pair {
         let now = millis();
         while let Some(&(due, _)) = ends[from].outbox.front() {
             let way = way(ends, from);
-            if due > now || way.is_cut {
+            let is_dropped = is_dropped(ends, from);
+            if is_dropped && ends[from].is_closed && now > due + ORPHAN_LIFE {
+                return ends[from].fail(ErrorKind::TimedOut);
+            }
+            if due > now || way.is_cut || is_dropped {
                 let due = if due > now { due } else { now + within(RETRANSMISSION) };
                 return call_at(due, Arc::clone(self), from);
             }
@@ -234,7 +268,8 @@ impl Pair {
             let Some(limit) = ends[side].silence_limit.filter(|_| !ends[side].is_closed) else {
                 continue;
             };
-            let is_heard = !way(&ends, side).is_cut && !way(&ends, 1 - side).is_cut;
+            let is_cut = way(&ends, side).is_cut || way(&ends, 1 - side).is_cut;
+            let is_heard = !is_cut && !is_dropped(&ends, side);
             if is_heard && ends[1 - side].error.is_some() {
                 ends[side].fail(ErrorKind::ConnectionReset);
             } else if is_heard {
@@ -293,8 +328,8 @@ impl Connection for Socket {
         if count == 0 && !bytes.is_empty() {
             return Err(ErrorKind::WouldBlock.into());
         }
-        let segment = Segment::Data(Bytes::copy_from_slice(&bytes[..count]));
-        self.pair.send(&mut ends, self.side, segment);
+        let segment = || Segment::Data(Bytes::copy_from_slice(&bytes[..count]));
+        usage::in_kernel(|| self.pair.send(&mut ends, self.side, segment()));
         Ok(count)
     }
 
@@ -357,6 +392,7 @@ impl Connection for Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
+        self.process.usage.lock().sockets -= 1;
         if self.process.is_alive() {
             self.pair.close(&mut self.pair.0.lock(), self.side);
         }

@@ -3,7 +3,8 @@
 //! The engine is tokio's single-threaded runtime, with a paused clock and a seed. All processes share it, and the
 //! clock jumps to the next timer whenever no task can run. `time` and `random` are the base of all other files.
 //! `machine` has what outlasts a process, `process` decides which tasks may run, `ways`, `connection` and `network`
-//! model TCP, `dns` answers lookups, and `observer` checks what only a member can see.
+//! model TCP, `dns` answers lookups, `usage` counts what a process holds, and `observer` checks what only a member can
+//! see.
 
 mod connection;
 pub mod dns;
@@ -13,6 +14,7 @@ pub mod observer;
 mod process;
 mod random;
 mod time;
+mod usage;
 mod ways;
 
 use std::io;
@@ -27,6 +29,7 @@ pub use self::machine::{Machine, OUTSIDE};
 pub use self::process::{Ending, Process};
 pub use self::random::{once_in, pick, shuffle, within};
 pub use self::time::{millis, now, sleep, timeout, wall_nanos};
+pub use self::usage::Usage;
 
 /// Runs `main` in a new world. There can be only one in a process.
 pub fn run<T>(seed: u64, main: impl Future<Output = T>) -> T {

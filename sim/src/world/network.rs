@@ -17,7 +17,7 @@ use super::connection::{Pair, Socket};
 use super::machine::Machine;
 use super::process::{Ending, Process};
 use super::time::sleep;
-pub use super::ways::{Way, change, heal};
+pub use super::ways::{Losses, Way, change, heal};
 use super::ways::{set_power, way};
 
 /// The pause before the kernel repeats the first packet of a connection, milliseconds.
@@ -62,7 +62,10 @@ pub(super) async fn connect(
     let (from, to) = (process.machine.index, Machine::index_of(address));
     loop {
         sleep(way(from, to).latency() + way(to, from).latency()).await;
-        if process.is_alive() && !way(from, to).is_cut && !way(to, from).is_cut {
+        let is_lost = |way: Way| way.is_cut || way.losses.drops_at_random();
+        let is_dropped = way(from, to).losses.openings
+            || [way(from, to), way(to, from)].into_iter().any(is_lost);
+        if process.is_alive() && !is_dropped {
             break;
         }
         sleep(SYN_PAUSE).await;

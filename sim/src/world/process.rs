@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use super::machine::{Machine, OUTSIDE};
 use super::random::{shuffle, within};
 use super::time::{millis, now};
+use super::usage::{self, Usage};
 use super::{observer, ways};
 
 /// With this many polls in one millisecond, a task spins.
@@ -47,6 +48,7 @@ pub enum Ending {
 
 pub struct Process {
     pub machine: Arc<Machine>,
+    pub usage: Mutex<Usage>,
     state: Mutex<State>,
     is_armed: AtomicBool,
 }
@@ -74,8 +76,8 @@ struct Aborted;
 impl Process {
     pub fn new(machine: &Arc<Machine>) -> Arc<Self> {
         ways::set_power(machine.index, true);
-        let (state, is_armed) = Default::default();
-        Arc::new(Self { machine: Arc::clone(machine), state, is_armed })
+        let (usage, state, is_armed) = Default::default();
+        Arc::new(Self { machine: Arc::clone(machine), usage, state, is_armed })
     }
 
     /// The process whose task is running.
@@ -98,7 +100,8 @@ impl Process {
 
     fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         let before = CURRENT.replace(Some(Arc::clone(self)));
-        let result = work();
+        let (result, bytes) = usage::charge(work);
+        self.usage.lock().bytes += bytes;
         CURRENT.set(before);
         result
     }
@@ -180,6 +183,7 @@ impl Process {
     }
 
     pub(super) fn adopt(self: Arc<Self>, task: Boxed<()>) -> Boxed<()> {
+        self.usage.lock().tasks += 1;
         Box::pin(Task { process: self, future: Some(task) })
     }
 
@@ -276,6 +280,7 @@ impl Future for Task {
 impl Drop for Task {
     fn drop(&mut self) {
         let future = self.future.take();
+        self.process.usage.lock().tasks -= 1;
         match self.process.is_alive() {
             true => self.process.enter(|| drop(future)),
             false => std::mem::forget(future),

@@ -1,7 +1,8 @@
-//! The state of each direction between two machines: its latency, and whether it is cut.
+//! The state of each direction between two machines: its latency, and which packets it drops.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use beanpole_link::Purpose;
 use parking_lot::Mutex;
 
 use super::machine::{MACHINES, OUTSIDE};
@@ -18,11 +19,38 @@ pub struct Way {
     pub is_refusing: bool,
     /// The least and the most milliseconds that a packet takes.
     pub millis: (u64, u64),
+    pub losses: Losses,
+}
+
+/// The packets that a way drops although it is not cut.
+#[derive(Clone, Copy, Debug)]
+pub struct Losses {
+    /// All of the links with this purpose that are dialled in this direction.
+    pub kind: Option<Purpose>,
+    /// Those that open a connection.
+    pub openings: bool,
+    /// Those that are longer than this.
+    pub bytes_max: usize,
+    /// This share of all others, at random.
+    pub percent: u64,
+}
+
+impl Losses {
+    pub const NONE: Self = Self { kind: None, openings: false, bytes_max: usize::MAX, percent: 0 };
+
+    pub(super) fn drops_at_random(self) -> bool {
+        self.percent > 0 && within(0..100) < self.percent
+    }
 }
 
 impl Way {
-    const DIRECT: Self =
-        Self { is_cut: false, is_unplugged: false, is_refusing: false, millis: (0, 0) };
+    const DIRECT: Self = Self {
+        is_cut: false,
+        is_unplugged: false,
+        is_refusing: false,
+        millis: (0, 0),
+        losses: Losses::NONE,
+    };
 
     pub(super) fn latency(self) -> u64 {
         let (least, most) = self.millis;

@@ -292,6 +292,7 @@ impl Log {
         if group.has_vote {
             // If a lost vote went unnoticed, this member could vote twice in a term. The durable sequence
             // makes recovery notice it, even if the vote was the last record.
+            disk_time().await;
             self.raise_durable_sequence()?;
         }
         for done in self.dones.drain(..) {

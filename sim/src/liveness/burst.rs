@@ -1,0 +1,60 @@
+//! A burst of jobs that is larger than the files which a member owns, and the few jobs that remain of it.
+
+use anyhow::{Context, Result, ensure};
+
+use crate::client::{Client, id_in, is_interruption};
+use crate::cluster::{AGENT, Cluster};
+use crate::world::{millis, sleep};
+
+const JOBS: usize = 100;
+const JOB_BYTES: usize = 40_000;
+const REMAINING_JOBS: usize = 10;
+const TUBE: &str = "ops.burst";
+
+/// The pause before the next attempt, milliseconds.
+const RETRY: u64 = 500;
+
+/// Puts the burst through the agent, and deletes it. Returns the small jobs that remain.
+pub async fn work_off(cluster: &Cluster) -> Result<Vec<u64>> {
+    let mut client = cluster.client(AGENT).await?;
+    client.enter(TUBE).await?;
+    let mut ids = put_all(&mut client, REMAINING_JOBS, 10).await?;
+    ids.extend(put_all(&mut client, JOBS, JOB_BYTES).await?);
+    delete_all(&mut client, &ids.split_off(REMAINING_JOBS)).await?;
+    Ok(ids)
+}
+
+/// Deletes these jobs through the agent within `limit` milliseconds.
+pub async fn finish(cluster: &Cluster, ids: &[u64], limit: u64) -> Result<()> {
+    let deadline = millis() + limit;
+    loop {
+        let attempt = async { delete_all(&mut cluster.client(AGENT).await?, ids).await };
+        match attempt.await {
+            Err(error) if is_interruption(&error) && millis() < deadline => sleep(RETRY).await,
+            ended => break ended.context("workers cannot finish the remaining jobs")?,
+        }
+    }
+    ensure!(millis() <= deadline, "workers have finished {} ms late", millis() - deadline);
+    Ok(())
+}
+
+async fn put_all(client: &mut Client, count: usize, bytes: usize) -> Result<Vec<u64>> {
+    let put = format!("put 0 0 600 {bytes}\r\n{}", "x".repeat(bytes));
+    client.send(&vec![put; count].join("\r\n")).await?;
+    let mut ids = Vec::new();
+    for _ in 0..count {
+        ids.push(id_in(&client.reply().await.context("a put of the burst")?, "INSERTED")?);
+    }
+    Ok(ids)
+}
+
+async fn delete_all(client: &mut Client, ids: &[u64]) -> Result<()> {
+    let deletes = Vec::from_iter(ids.iter().map(|id| format!("delete {id}")));
+    client.send(&deletes.join("\r\n")).await?;
+    for id in ids {
+        let reply = client.reply().await?;
+        // An earlier attempt may have deleted it.
+        ensure!(["DELETED", "NOT_FOUND"].contains(&&*reply), "the delete of job {id} got {reply}");
+    }
+    Ok(())
+}

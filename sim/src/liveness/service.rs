@@ -1,0 +1,129 @@
+//! Judges whether a cluster serves the clients of an agent for good.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::ailments::{PACKET_BYTES, Strain};
+use crate::client::{Client, is_interruption};
+use crate::cluster::{AGENT, Cluster};
+use crate::world::{Usage, millis, once_in, sleep, timeout};
+
+/// The pause between two jobs, milliseconds.
+const REST: u64 = 300;
+
+/// A process keeps growing if it gains this much in each half of a span of good service.
+const GROWTH: Usage = Usage { bytes: 512 << 10, tasks: 4, sockets: 4 };
+
+/// The simulated disk keeps this many copies of a byte on the heap.
+const DISK_COPIES: i64 = 3;
+
+/// The times that follow from the delays, milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// For one command.
+    pub command: u64,
+    /// Until good service begins.
+    pub recovery: u64,
+    /// For how long it has to last.
+    span: u64,
+}
+
+/// A producer and a worker behind the agent.
+pub struct Pair {
+    producer: Client,
+    worker: Client,
+    tube: String,
+}
+
+impl Bounds {
+    pub fn under(strain: &Strain) -> Self {
+        let step = strain.step_millis();
+        Self { command: 2_500 + 5 * step, recovery: 15_000 + 20 * step, span: 10_000 + 6 * step }
+    }
+}
+
+impl Pair {
+    pub async fn connect(cluster: &Cluster) -> Result<Self> {
+        let tube = format!("ops.liveness.{}", millis());
+        let (mut producer, mut worker) =
+            (cluster.client(AGENT).await?, cluster.client(AGENT).await?);
+        tokio::try_join!(biased; producer.enter(&tube), worker.enter(&tube))?;
+        Ok(Self { producer, worker, tube })
+    }
+
+    /// Passes one job to the waiting worker, which finishes it. No step may take longer than `limit` milliseconds.
+    pub async fn pass_job(&mut self, limit: u64) -> Result<()> {
+        let body = "x".repeat(if once_in(4) { 2 * PACKET_BYTES } else { 10 });
+        self.worker.send("reserve").await?;
+        let id = within(limit, "put", self.producer.put("0 0 600", &body)).await?;
+        let reserved = within(limit, "reserve", self.worker.reserved()).await?;
+        ensure!(reserved == id, "the worker has got job {reserved} instead of {id}");
+        within(limit, "delete", self.worker.expect(&format!("delete {id}"), "DELETED")).await?;
+        let stats = format!("stats-tube {}", self.tube);
+        within(limit, "read", self.producer.expect_stats(&stats, "current-jobs-reserved", 0)).await
+    }
+}
+
+/// Counts a command that takes too long as an interruption.
+async fn within<T>(limit: u64, what: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let late = |_| std::io::Error::other(format!("no reply within {limit} ms"));
+    let done = timeout(Duration::from_millis(limit), work).await.map_err(late);
+    done.map_err(Into::into).flatten().with_context(|| format!("a {what}"))
+}
+
+/// The latest term in which one of these members has voted.
+pub fn term(cluster: &Cluster, members: &[usize]) -> u64 {
+    let terms = members.iter().map(|it| cluster.hosts[*it].machine.state.lock().vote.0);
+    terms.max().unwrap_or(0)
+}
+
+/// Waits for a span in which every command is answered in time, no election reaches the quorum, and no process grows.
+pub async fn expect_service(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> Result<()> {
+    let deadline = millis() + bounds.recovery;
+    loop {
+        match serve_for_span(cluster, quorum, bounds).await {
+            Err(error) if is_interruption(&error) && millis() < deadline => {
+                tracing::info!("no good service yet: {error:#}");
+                sleep(REST).await;
+            }
+            ended => return ended.with_context(|| format!("no good service within {bounds:?}")),
+        }
+    }
+}
+
+async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> Result<()> {
+    let mut pair = within(bounds.command, "connection", Pair::connect(cluster)).await?;
+    let (first_term, mut usages) = (term(cluster, quorum), vec![usage_of_all(cluster)]);
+    for _ in 0..2 {
+        let end = millis() + bounds.span / 2;
+        while millis() < end {
+            pair.pass_job(bounds.command).await?;
+            if term(cluster, quorum) > first_term {
+                bail!(std::io::Error::other(format!("an election has ended term {first_term}")));
+            }
+            sleep(REST).await;
+        }
+        usages.push(usage_of_all(cluster));
+    }
+    for (place, (machine, first)) in usages[0].iter().enumerate() {
+        let steps = [*first, usages[1][place].1, usages[2][place].1];
+        let measures: [fn(&Usage) -> i64; 3] = [|it| it.bytes, |it| it.tasks, |it| it.sockets];
+        let keeps_growing = |of: &fn(&Usage) -> i64| {
+            steps.windows(2).all(|step| of(&step[1]) - of(&step[0]) >= of(&GROWTH))
+        };
+        if measures.iter().any(keeps_growing) {
+            bail!(std::io::Error::other(format!("machine {machine} keeps growing: {steps:?}")));
+        }
+    }
+    Ok(())
+}
+
+fn usage_of_all(cluster: &Cluster) -> Vec<(usize, Usage)> {
+    let of = |machine: usize| {
+        let mut usage = cluster.process(machine).map(|it| *it.usage.lock()).unwrap_or_default();
+        usage.bytes -= DISK_COPIES * cluster.hosts[machine].machine.disk().used_bytes() as i64;
+        (machine, usage)
+    };
+    cluster.members().into_iter().chain([AGENT]).map(of).collect()
+}
