@@ -73,7 +73,8 @@ const LIVENESS_COVERAGE: [&str; 1] = ["jobs finished with a full member in the q
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 17] = [
+const SCRIPTED: [Bug; 18] = [
+    Bug::FarMemberPrompt,
     Bug::RepairForgetsLog,
     Bug::DrainEndsEarly,
     Bug::SentPutRefused,
@@ -193,6 +194,9 @@ pub fn scenarios(scenarios: &[Scenario], seeds: &RangeInclusive<u64>, bug: Optio
     run_all(runs, false).failed == 0
 }
 
+/// Bugs that show only beside faults that do not heal.
+const LASTING: [Bug; 3] = [Bug::FixedPatience, Bug::HeartbeatsSuffice, Bug::TakesEverything];
+
 /// Runs seeds with each planted bug until one fails.
 pub fn planted(seeds: &RangeInclusive<u64>, only: Option<&str>) -> bool {
     let is_wanted = |bug: &Bug| only.map_or(!LEFT_OUT.contains(bug), |only| only == bug.name());
@@ -201,6 +205,7 @@ pub fn planted(seeds: &RangeInclusive<u64>, only: Option<&str>) -> bool {
         let (name, caught) = (bug.name(), Mutex::new(BTreeMap::new()));
         let scripts: Vec<String> = match SCRIPTED.contains(&bug) {
             true => scenarios::all().iter().map(|it| format!(" --scenario {}", it.name)).collect(),
+            false if LASTING.contains(&bug) => vec![" --liveness".to_owned()],
             false => vec![String::new()],
         };
         let runs = seeds.clone().flat_map(|seed| scripts.iter().map(move |script| (seed, script)));

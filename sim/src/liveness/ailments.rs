@@ -17,7 +17,7 @@ pub const PACKET_BYTES: usize = 1_400;
 /// How long a throttled process runs between two pauses, milliseconds.
 const RUNS_FOR: u64 = 20;
 
-const LINKS: [Purpose; 5] =
+pub const LINKS: [Purpose; 5] =
     [Purpose::Append, Purpose::Heartbeat, Purpose::Ops, Purpose::Control, Purpose::Snapshot];
 
 /// The ways of a member that an ailment concerns, to other members and to agents.

@@ -38,7 +38,8 @@ pub async fn finish(cluster: &Cluster, ids: &[u64], limit: u64) -> Result<()> {
     Ok(())
 }
 
-async fn put_all(client: &mut Client, count: usize, bytes: usize) -> Result<Vec<u64>> {
+/// Puts jobs of that size all at once, and returns their ids.
+pub async fn put_all(client: &mut Client, count: usize, bytes: usize) -> Result<Vec<u64>> {
     let put = format!("put 0 0 600 {bytes}\r\n{}", "x".repeat(bytes));
     client.send(&vec![put; count].join("\r\n")).await?;
     let mut ids = Vec::new();

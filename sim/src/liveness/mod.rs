@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result};
 
-pub use self::ailments::{Ailment, Sickness, Strain, Ways};
-pub use self::service::{Bounds, Pair, expect_service, term};
+pub use self::ailments::{Ailment, LINKS, Sickness, Strain, Ways};
+pub use self::service::{Bounds, Pair, expect_service, term, usage_of_all};
 use crate::cluster::Cluster;
 use crate::world::{Ending, observer, once_in, pick, shuffle, sleep, within};
 

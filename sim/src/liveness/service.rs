@@ -1,22 +1,21 @@
 //! Judges whether a cluster serves the clients of an agent for good.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use beanpole_system::disk::Disk as _;
 
 use super::ailments::{PACKET_BYTES, Strain};
 use crate::client::{Client, is_interruption};
-use crate::cluster::{AGENT, Cluster};
-use crate::world::{Usage, millis, once_in, sleep, timeout};
+use crate::cluster::{AGENT, Cluster, DATA_DIR};
+use crate::world::{Usage, millis, once_in, size_of, sleep, timeout};
 
 /// The pause between two jobs, milliseconds.
 const REST: u64 = 300;
 
 /// A process keeps growing if it gains this much in each half of a span of good service.
 const GROWTH: Usage = Usage { bytes: 512 << 10, tasks: 4, sockets: 4 };
-
-/// The simulated disk keeps this many copies of a byte on the heap.
-const DISK_COPIES: i64 = 3;
 
 /// The times that follow from the delays, milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +26,8 @@ pub struct Bounds {
     pub recovery: u64,
     /// For how long it has to last.
     span: u64,
+    /// A snapshot takes this much longer for each of its run files.
+    run_file: u64,
 }
 
 /// A producer and a worker behind the agent.
@@ -39,7 +40,12 @@ pub struct Pair {
 impl Bounds {
     pub fn under(strain: &Strain) -> Self {
         let step = strain.step_millis();
-        Self { command: 2_500 + 5 * step, recovery: 15_000 + 20 * step, span: 10_000 + 6 * step }
+        Self {
+            command: 2_500 + 5 * step,
+            recovery: 15_000 + 20 * step,
+            span: 10_000 + 6 * step,
+            run_file: 3 * step,
+        }
     }
 }
 
@@ -80,7 +86,13 @@ pub fn term(cluster: &Cluster, members: &[usize]) -> u64 {
 
 /// Waits for a span in which every command is answered in time, no election reaches the quorum, and no process grows.
 pub async fn expect_service(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> Result<()> {
-    let deadline = millis() + bounds.recovery;
+    let run_files = |member: &usize| {
+        let names = cluster.hosts[*member].machine.disk().list(&Path::new(DATA_DIR).join("runs"));
+        names.map_or(0, |names| names.len() as u64)
+    };
+    let deadline = millis()
+        + bounds.recovery
+        + bounds.run_file * quorum.iter().map(run_files).max().unwrap_or(0);
     loop {
         match serve_for_span(cluster, quorum, bounds).await {
             Err(error) if is_interruption(&error) && millis() < deadline => {
@@ -119,10 +131,12 @@ async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> 
     Ok(())
 }
 
-fn usage_of_all(cluster: &Cluster) -> Vec<(usize, Usage)> {
+pub fn usage_of_all(cluster: &Cluster) -> Vec<(usize, Usage)> {
     let of = |machine: usize| {
-        let mut usage = cluster.process(machine).map(|it| *it.usage.lock()).unwrap_or_default();
-        usage.bytes -= DISK_COPIES * cluster.hosts[machine].machine.disk().used_bytes() as i64;
+        // The kernel of a frozen process still accepts connections for it.
+        let process = cluster.process(machine).filter(|it| !it.is_frozen());
+        let mut usage = process.map(|it| *it.usage.lock()).unwrap_or_default();
+        usage.bytes -= size_of(|| cluster.hosts[machine].machine.disk().kill());
         (machine, usage)
     };
     cluster.members().into_iter().chain([AGENT]).map(of).collect()

@@ -25,6 +25,7 @@ mod pools;
 mod quorums;
 mod resizing;
 mod resumption;
+mod sickness;
 mod silence;
 mod sockets;
 mod timers;
@@ -181,6 +182,19 @@ pub fn all() -> Vec<Scenario> {
             a_lease_that_ended_at_a_new_leader_leaves_the_job_to_another,
             commands_at_a_frozen_member_have_no_effect_after_its_session_has_moved,
             the_end_of_a_session_is_confirmed_only_when_others_know_it;
+        sickness:
+            disks_that_become_slow_together_cause_no_refusal,
+            round_trips_of_300_ms_cause_no_refusal,
+            a_single_server_with_a_slow_disk_refuses_no_put,
+            throttled_members_elect_a_leader,
+            a_leader_that_loses_large_packets_or_links_gives_way,
+            a_near_member_wins_but_a_far_one_may_stay,
+            a_replacement_on_slow_disks_closes_no_client,
+            a_change_moves_on_when_the_leader_freezes,
+            a_follower_with_a_hung_disk_soon_gets_no_jobs,
+            a_leader_whose_disk_fills_stays_in_its_memory,
+            a_full_member_catches_up_within_its_files,
+            a_thawed_agent_repeats_a_reserve_whose_job_is_gone;
         silence:
             a_silent_agent_keeps_its_jobs_until_their_ttr,
             a_job_is_finished_after_ten_minutes_of_silence,

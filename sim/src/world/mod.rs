@@ -29,7 +29,7 @@ pub use self::machine::{Machine, OUTSIDE};
 pub use self::process::{Ending, Process};
 pub use self::random::{once_in, pick, shuffle, within};
 pub use self::time::{millis, now, sleep, timeout, wall_nanos};
-pub use self::usage::Usage;
+pub use self::usage::{Usage, size_of};
 
 /// Runs `main` in a new world. There can be only one in a process.
 pub fn run<T>(seed: u64, main: impl Future<Output = T>) -> T {

@@ -169,6 +169,10 @@ impl Process {
         ON_END.get().expect("the world has set it")(self, ending);
     }
 
+    pub fn is_frozen(&self) -> bool {
+        self.state.lock().is_frozen
+    }
+
     pub fn set_frozen(&self, is_frozen: bool) {
         let mut state = self.state.lock();
         state.is_frozen = is_frozen;

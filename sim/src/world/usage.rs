@@ -33,6 +33,13 @@ pub(super) fn charge<T>(work: impl FnOnce() -> T) -> (T, i64) {
     (result, growth)
 }
 
+/// The memory of what `make` returns.
+pub fn size_of<T>(make: impl FnOnce() -> T) -> i64 {
+    let (made, bytes) = charge(make);
+    in_kernel(|| drop(made));
+    bytes
+}
+
 /// Runs `work` without charging the process.
 pub(super) fn in_kernel<T>(work: impl FnOnce() -> T) -> T {
     charge(work).0

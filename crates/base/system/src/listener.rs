@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::net::{TcpListener, UnixListener};
 
+use crate::liveness::keep_open;
 use crate::net::Socket;
 use crate::simulated::{Port, world};
 
@@ -48,7 +49,11 @@ impl Listener {
         match self {
             Self::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                Ok((Socket::without_delay(stream)?, peer))
+                let socket = Socket::without_delay(stream)?;
+                if !peer.ip().to_canonical().is_loopback() {
+                    keep_open(&socket)?;
+                }
+                Ok((socket, peer))
             }
             Self::Unix(listener) => {
                 Ok((Socket::Unix(listener.accept().await?.0), ([0; 4], 0).into()))

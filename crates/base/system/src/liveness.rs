@@ -24,13 +24,17 @@ const SILENT_CHECKS: u8 = 3;
 /// The time between two probes. Several must be lost in a row before a host counts as silent.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
+/// The time between two probes of any other connection, and the most unanswered ones that Linux allows.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+const PROBES_MAX: u32 = 127;
+
 /// The value of `SO_INCOMING_CPU` that no packet sets.
 const NO_PACKET: u32 = u32::MAX;
 
 /// Watches the host at the other end of one socket.
 #[derive(Debug, Default)]
 pub struct Liveness {
-    /// The system's keepalive settings, while ours replace them.
+    /// The usual keepalive settings, while ours replace them.
     usual: Option<Box<TcpKeepalive>>,
     silent_checks: u8,
 }
@@ -71,10 +75,25 @@ impl Liveness {
     }
 }
 
+/// Has the kernel probe an idle connection each minute, so that a NAT keeps it, and one that was forgotten ends. A silent host
+/// keeps its connection about as long as with the system's settings, because its jobs have to stay until their TTR.
+pub(crate) fn keep_open(socket: &Socket) -> io::Result<()> {
+    let Some(options) = socket.options() else { return Ok(()) };
+    let (time, interval) = (options.tcp_keepalive_time()?, options.tcp_keepalive_interval()?);
+    if time <= IDLE_INTERVAL {
+        return options.set_keepalive(true);
+    }
+    let probes =
+        (time + interval * options.tcp_keepalive_retries()?).as_secs() / IDLE_INTERVAL.as_secs();
+    let probes = u32::try_from(probes).unwrap_or(u32::MAX).min(PROBES_MAX);
+    let each_minute = TcpKeepalive::new().with_time(IDLE_INTERVAL).with_interval(IDLE_INTERVAL);
+    options.set_tcp_keepalive(&each_minute.with_retries(probes))
+}
+
 /// Returns the settings that it has replaced.
 fn begin_probing(options: &SockRef<'_>) -> io::Result<TcpKeepalive> {
     let (time, interval) = (options.tcp_keepalive_time()?, options.tcp_keepalive_interval()?);
-    // This replaces the limit on unanswered probes, so the connection lasts as long as with the system's probes.
+    // This replaces the limit on unanswered probes, so the connection lasts as long as with the usual probes.
     options.set_tcp_user_timeout(Some(time + interval * options.tcp_keepalive_retries()?))?;
     let probes = |time, interval| TcpKeepalive::new().with_time(time).with_interval(interval);
     options.set_tcp_keepalive(&probes(PROBE_INTERVAL, PROBE_INTERVAL))?;

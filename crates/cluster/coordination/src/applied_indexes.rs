@@ -1,4 +1,4 @@
-//! What this member had applied a second ago, to tell whether others are in step.
+//! What this member had applied a moment ago, to tell whether others are in step.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,14 +6,21 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::lease::ticks;
+use super::timing::Pace;
 
-/// A member in step lacks no more than what came within this time. It must be longer than a sync of
-/// a slow disk: else a member with such a disk would never be in step under load.
+/// On a fast cluster, a member in step lacks no more than what came within this time.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
-/// The last entry that was applied at each beat of the last second and at the one before, oldest first.
+/// The last entry that was applied at each beat within the allowed lag and at the one before, oldest first.
 #[derive(Debug, Default)]
-pub struct AppliedIndexes(Mutex<VecDeque<Applied>>);
+pub struct AppliedIndexes(Mutex<History>);
+
+#[derive(Debug, Default)]
+struct History {
+    beats: VecDeque<Applied>,
+    /// The beats have once covered the allowed lag.
+    is_complete: bool,
+}
 
 #[derive(Debug)]
 struct Applied {
@@ -23,19 +30,20 @@ struct Applied {
 
 impl AppliedIndexes {
     /// Adds the last entry that is applied at `tick`, which is later than the previous one.
-    pub fn push(&self, tick: u64, index: u64) {
-        let mut indexes = self.0.lock();
-        indexes.push_back(Applied { tick, index });
-        while indexes.get(1).is_some_and(|second| second.tick + ticks(LAG_MAX) <= tick) {
-            indexes.pop_front();
+    pub fn push(&self, tick: u64, index: u64, pace: Pace) {
+        let History { beats, is_complete } = &mut *self.0.lock();
+        let is_old = |beat: &Applied| beat.tick + ticks(pace.allow(LAG_MAX)) <= tick;
+        beats.push_back(Applied { tick, index });
+        while beats.get(1).is_some_and(is_old) {
+            beats.pop_front();
         }
+        *is_complete |= is_old(&beats[0]);
     }
 
-    /// The last entry applied a second ago; `None` if this process has not run for so long.
-    pub fn a_second_ago(&self) -> Option<u64> {
-        let indexes = self.0.lock();
-        let (oldest, newest) = (indexes.front()?, indexes.back()?);
-        (oldest.tick + ticks(LAG_MAX) <= newest.tick).then_some(oldest.index)
+    /// The last entry that a member in step must have; `None` if this process has not run for long enough.
+    pub fn due(&self) -> Option<u64> {
+        let history = self.0.lock();
+        history.beats.front().filter(|_| history.is_complete).map(|beat| beat.index)
     }
 }
 
@@ -46,11 +54,14 @@ mod tests {
     #[test]
     fn what_was_applied_a_second_ago_is_known_after_a_second() {
         let applied_indexes = AppliedIndexes::default();
-        (0..10).for_each(|beat| applied_indexes.push(5 * beat, 100 + beat));
-        assert_eq!(applied_indexes.a_second_ago(), None, "the process has just begun");
-        applied_indexes.push(51, 110);
-        assert_eq!(applied_indexes.a_second_ago(), Some(100));
-        applied_indexes.push(55, 111);
-        assert_eq!(applied_indexes.a_second_ago(), Some(101));
+        (0..10).for_each(|beat| applied_indexes.push(5 * beat, 100 + beat, Pace::default()));
+        assert_eq!(applied_indexes.due(), None, "the process has just begun");
+        applied_indexes.push(51, 110, Pace::default());
+        assert_eq!(applied_indexes.due(), Some(100));
+        applied_indexes.push(55, 111, Pace::default());
+        assert_eq!(applied_indexes.due(), Some(101));
+        let slow = Pace { commit: Duration::from_secs(1), ..Pace::default() };
+        applied_indexes.push(209, 112, slow);
+        assert_eq!(applied_indexes.due(), Some(101), "a slow cluster allows more");
     }
 }

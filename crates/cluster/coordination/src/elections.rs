@@ -1,209 +1,226 @@
-//! When a follower asks for an election.
+//! When a member asks for votes, and when it refuses them.
 //!
-//! openraft would wait for a random time. This member asks at once when the leader is silent or its
-//! link has ended: a pre-vote makes it harmless to ask too early. When the term has risen, it asks
-//! nothing for a while: with slow disks, it would else abort elections that are under way.
+//! A member defends its leader for [`Timing::election_max`] after each contact, unless the leader's process is gone, or the
+//! leader neglects it. As soon as it no longer does, it asks the others whether they would elect it. That pre-vote makes it
+//! harmless to ask too early.
 //!
-//! Members that have heard a leader elect no other for [`Timing::election_max`]. Each takes that
-//! back when it finds the leader's process gone. It can be wrong, if the network resets and refuses
-//! connections. Then it may hear the same leader again, and goes on refusing votes.
+//! When the term has risen, a member neither asks nor agrees to another election for a while, because that would abort the
+//! one that is under way. This pause follows the measured times, and doubles with each term that ends without a leader.
+//!
+//! All times are boot times.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use super::lease::ticks;
-use super::timing::Timing;
+use parking_lot::Mutex;
+
+use super::lease::TICK;
+use super::progress::Standing;
+use super::timing::{Pace, Timing};
+use beanpole_planted::{self as planted, Bug};
 use beanpole_system::random;
 
-/// How many elections in a row may be asked for at every tick. After that there is probably no
-/// majority.
-const EVERY_TICK_MAX: u64 = 100;
-
-/// After that, one tick in so many is used.
-const RARE_TICKS: u64 = 5;
+/// For this long, a refused pre-vote is repeated at every tick. After that, there is probably no quorum.
+const EAGER_FOR: Duration = Duration::from_secs(2);
+const RETRY_RARELY: Duration = Duration::from_millis(100);
 
 /// The pause after a new term is longer by up to this, so that two members do not collide in every round.
 const JITTER_TICKS: u64 = 5;
 
-/// No leader has been heard; the first tick is 1.
-const NEVER: u64 = 0;
-
-/// No leader has been lost; the first member is 1.
-const NOBODY: u64 = 0;
-
-/// No leader has been given up; the first term is 1.
-const NO_TERM: u64 = 0;
+/// The most that saving a vote adds to that pause, the most doublings, and the most that they can make of it.
+const SAVING_MAX: Duration = Duration::from_secs(3);
+const DOUBLINGS_MAX: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// What this member knows of the leader and of past elections.
 #[derive(Debug)]
 pub struct Elections {
-    silence_ticks: u64,
-    pause_ticks: u64,
-    loyal_ticks: u64,
-    overdue_ticks: u64,
-    /// The tick at which a leader last answered.
-    heard_at: AtomicU64,
-    /// The leader whose links have ended.
-    lost: AtomicU64,
-    /// The term whose leader's process was last found gone.
-    given_up: AtomicU64,
-    term: AtomicU64,
-    /// No election is asked for before this tick.
-    paused_until: AtomicU64,
-    /// How many elections in a row were due.
-    asked: AtomicU64,
+    timing: Timing,
+    state: Mutex<State>,
+}
+
+/// A member's vote, as a beat finds it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Ballot {
+    /// The term of the last vote that is saved.
+    pub term: u64,
+    /// How long saving it has taken.
+    pub saving_time: Duration,
+    /// The next vote is waiting for the disk.
+    pub is_saving: bool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    ballot: Ballot,
+    standing: Standing,
+    /// The term and the time of the last contact with a leader.
+    contact: Option<(u64, Duration)>,
+    /// When the leader last renewed the lease, unless the link for that has ended since.
+    renewed_at: Option<Duration>,
+    renewals: u64,
+    /// The end of the pause after a new term.
+    electing_until: Duration,
+    /// The terms in a row that have had no leader.
+    failed_terms: u32,
+    /// This member does not ask before this time.
+    patient_until: Duration,
+    /// Since when it has defended no leader, and has waited for no election.
+    free_since: Option<Duration>,
+}
+
+impl State {
+    /// The last contact with a leader whose term is not over.
+    fn contact_at(&self) -> Option<Duration> {
+        self.contact.filter(|(term, _)| *term >= self.ballot.term).map(|(_, at)| at)
+    }
+
+    fn is_electing(&self, now: Duration) -> bool {
+        self.ballot.is_saving || (self.contact_at().is_none() && now < self.electing_until)
+    }
 }
 
 impl Elections {
-    /// No leader has been heard yet.
-    pub fn new(timing: &Timing) -> Self {
-        Self {
-            silence_ticks: ticks(timing.heartbeat * 3),
-            pause_ticks: ticks(timing.election_min),
-            loyal_ticks: ticks(timing.election_max),
-            overdue_ticks: ticks(timing.beat_overdue()),
-            heard_at: AtomicU64::new(NEVER),
-            lost: AtomicU64::new(NOBODY),
-            given_up: AtomicU64::new(NO_TERM),
-            term: AtomicU64::new(0),
-            paused_until: AtomicU64::new(0),
-            asked: AtomicU64::new(0),
+    /// A member that starts in `term`. If it `has_followed` another, it may have had contact just before.
+    pub fn new(timing: &Timing, term: u64, has_followed: bool, now: Duration) -> Self {
+        let state = State {
+            ballot: Ballot { term, ..Ballot::default() },
+            contact: has_followed.then_some((term, now)),
+            patient_until: now + timing.election_min,
+            ..State::default()
+        };
+        Self { timing: timing.clone(), state: Mutex::new(state) }
+    }
+
+    /// Notes that this member has won the last election, and taken over.
+    pub fn settle(&self) {
+        let mut state = self.state.lock();
+        (state.electing_until, state.failed_terms) = (Duration::ZERO, 0);
+    }
+
+    /// Notes that the leader of `term` is alive.
+    pub fn contact(&self, term: u64, now: Duration) {
+        let mut state = self.state.lock();
+        if term >= state.ballot.term {
+            (state.contact, state.failed_terms) = (state.contact.max(Some((term, now))), 0);
         }
     }
 
-    /// Notes that the leader has answered at `tick`.
-    pub fn heard(&self, tick: u64) {
-        self.heard_at.store(tick, Ordering::Relaxed);
-        self.lost.store(NOBODY, Ordering::Relaxed);
-        self.asked.store(0, Ordering::Relaxed);
+    /// Notes that the leader of `term` has renewed the lease.
+    pub fn renewed(&self, term: u64, now: Duration) {
+        self.contact(term, now);
+        let mut state = self.state.lock();
+        (state.renewed_at, state.renewals) = (Some(now), state.renewals + 1);
     }
 
-    /// Leaves so many ticks before `tick` out of the leader's silence, because this member did not run in them. The
-    /// leader may have been paused too, and resume a moment later.
-    pub fn excuse(&self, ticks: u64, tick: u64) {
-        let heard_at = self.heard_at.load(Ordering::Relaxed);
-        if heard_at != NEVER {
-            self.heard_at.store(tick.min(heard_at + ticks), Ordering::Relaxed);
-        }
+    /// How often a leader has renewed the lease.
+    pub fn renewals(&self) -> u64 {
+        self.state.lock().renewals
     }
 
-    /// True if the leader has answered shortly before `tick`.
-    pub fn is_heard(&self, tick: u64) -> bool {
-        let heard_at = self.heard_at.load(Ordering::Relaxed);
-        heard_at != NEVER && tick <= heard_at + self.silence_ticks
+    /// Notes that the link for renewals has ended.
+    pub fn lost(&self) {
+        self.state.lock().renewed_at = None;
     }
 
-    /// For how many ticks after `tick` there is no reason to doubt the leader, even if nothing arrives.
-    pub fn calm_ticks(&self, tick: u64) -> u64 {
-        let heard_at = self.heard_at.load(Ordering::Relaxed);
-        let is_doubted = heard_at == NEVER || self.lost.load(Ordering::Relaxed) != NOBODY;
-        if is_doubted { 0 } else { (heard_at + self.overdue_ticks).saturating_sub(tick) }
-    }
-
-    /// Notes that the link to `leader` has ended because its process has.
-    pub fn lost(&self, leader: u64) {
-        self.lost.store(leader, Ordering::Relaxed);
-    }
-
-    /// Notes that the process of the leader of `term` is gone.
+    /// Notes that the leader of `term` has ended, or hands over. Another contact with it takes that back.
     pub fn give_up(&self, term: u64) {
-        self.heard_at.store(NEVER, Ordering::Relaxed);
-        self.given_up.store(term, Ordering::Relaxed);
+        let mut state = self.state.lock();
+        if state.contact.take_if(|(led, _)| *led <= term).is_some() {
+            state.electing_until = Duration::ZERO;
+        }
     }
 
-    /// True if the leader of `term` was given up and has answered since, so that this member must
-    /// not vote for another. openraft's own promise cannot be renewed within a term.
-    pub fn is_loyal_again(&self, tick: u64, term: u64) -> bool {
-        let heard_at = self.heard_at.load(Ordering::Relaxed);
-        self.given_up.load(Ordering::Relaxed) == term
-            && heard_at != NEVER
-            && tick <= heard_at + self.loyal_ticks
+    /// Asks for no votes for a few heartbeats, because this member has begun an election that its vote does not show yet.
+    pub fn hold_back(&self, now: Duration) {
+        self.state.lock().patient_until = now + self.timing.heartbeat * 3;
     }
 
-    /// True if an election is to be asked for at `tick`. `leader` is the last one known in `term`.
-    pub fn is_due(&self, tick: u64, term: u64, leader: Option<u64>) -> bool {
-        if self.term.swap(term, Ordering::Relaxed) < term {
-            let pause = self.pause_ticks + random::number() % JITTER_TICKS;
-            self.paused_until.store(tick + pause, Ordering::Relaxed);
+    /// Notes a pause of this process. The leader may have been paused too, and resume a moment later. A member that had no
+    /// leader before is not held back, or one whose host throttles it would never ask.
+    pub fn excuse(&self, now: Duration) {
+        if self.state.lock().free_since.is_none() {
+            self.hold_back(now);
         }
-        if tick < self.paused_until.load(Ordering::Relaxed) {
-            return false;
+    }
+
+    /// Adds what a beat has found.
+    pub fn observe(&self, ballot: Ballot, standing: Standing, now: Duration) {
+        let mut state = self.state.lock();
+        let has_new_vote =
+            ballot.term > state.ballot.term || state.ballot.is_saving && !ballot.is_saving;
+        if has_new_vote {
+            state.electing_until = now + self.pause(ballot, standing.pace, state.failed_terms);
         }
-        let is_lost = leader.is_none_or(|leader| leader == self.lost.load(Ordering::Relaxed));
-        if !is_lost && tick <= self.heard_at.load(Ordering::Relaxed) + self.silence_ticks {
-            return false;
+        let is_new_term = std::mem::replace(&mut state.ballot, ballot).term < ballot.term;
+        if is_new_term && state.contact_at().is_none() {
+            state.failed_terms = DOUBLINGS_MAX.min(state.failed_terms + 1);
         }
-        let asked = self.asked.fetch_add(1, Ordering::Relaxed);
-        asked < EVERY_TICK_MAX || asked.is_multiple_of(RARE_TICKS)
+        state.standing = standing;
+        let defends = self.defends(&state, now);
+        if let Some((_, at)) = state.contact.as_mut().filter(|_| defends && standing.delays_leader)
+        {
+            *at = now;
+        }
+        let is_free = !defends && !state.is_electing(now);
+        state.free_since = is_free.then(|| state.free_since.unwrap_or(now));
+    }
+
+    /// True if this member votes for no other than its leader, unless that one has handed over.
+    pub fn defends_leader(&self, now: Duration) -> bool {
+        self.defends(&self.state.lock(), now)
+    }
+
+    /// True if this member agrees to no new election.
+    pub fn refuses_pre_votes(&self, now: Duration) -> bool {
+        let state = self.state.lock();
+        self.defends(&state, now) || state.is_electing(now)
+    }
+
+    /// If this member should ask for votes, the time after which it repeats a refused request. It asks two round trips late,
+    /// measured to its `nearest_quorum`, so that a nearer member has won by then.
+    pub fn campaign(&self, nearest_quorum: Duration, now: Duration) -> Option<Duration> {
+        let state = self.state.lock();
+        let free_for = now.saturating_sub(state.free_since?);
+        let is_late_enough =
+            free_for + TICK > nearest_quorum * 2 || planted::is(Bug::FarMemberPrompt);
+        let is_due = is_late_enough && now >= state.patient_until && !self.defends(&state, now);
+        is_due.then_some(if free_for < EAGER_FOR { TICK } else { RETRY_RARELY })
+    }
+
+    /// True if a leader's messages arrive, whatever they bring.
+    pub fn has_contact(&self, now: Duration) -> bool {
+        let state = self.state.lock();
+        state.contact_at().is_some_and(|at| now < at + self.timing.silence_max(state.standing.pace))
+    }
+
+    /// True if the leader has renewed the lease a moment ago.
+    pub fn is_heard(&self, now: Duration) -> bool {
+        let state = self.state.lock();
+        let silence_max = self.timing.heartbeat * 3 + state.standing.pace.round_trip * 2;
+        state.renewed_at.is_some_and(|at| now <= at + silence_max)
+    }
+
+    /// For how long there is no reason to doubt the leader, even if nothing arrives.
+    pub fn calm_for(&self, now: Duration) -> Duration {
+        let overdue_at = self.state.lock().renewed_at.map(|at| at + self.timing.beat_overdue());
+        overdue_at.unwrap_or_default().saturating_sub(now)
+    }
+
+    fn defends(&self, state: &State, now: Duration) -> bool {
+        let is_recent = state.contact_at().is_some_and(|at| now < at + self.timing.election_max);
+        is_recent && !state.standing.is_neglected
+    }
+
+    /// The time for the others to get a request, save their votes, and hear from the winner.
+    fn pause(&self, ballot: Ballot, pace: Pace, failed_terms: u32) -> Duration {
+        let least = self.timing.election_min + TICK * (random::number() % JITTER_TICKS) as u32;
+        if planted::is(Bug::FixedPatience) {
+            return least;
+        }
+        let pause = least + pace.round_trip * 2 + ballot.saving_time.min(SAVING_MAX) * 2;
+        (pause * (1 << failed_terms)).min(PAUSE_MAX).max(pause)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn elections() -> Elections {
-        let elections = Elections::new(&Timing::default());
-        assert!(!elections.is_due(100, 1, Some(2)), "the term has just risen");
-        elections.heard(120);
-        elections
-    }
-
-    #[test]
-    fn a_leader_that_is_heard_is_left_alone() {
-        let elections = elections();
-        assert!(!elections.is_due(121, 1, Some(2)));
-        assert!(!elections.is_due(129, 1, Some(2)));
-    }
-
-    #[test]
-    fn a_leader_is_heard_for_a_short_while() {
-        let elections = Elections::new(&Timing::default());
-        assert!(!elections.is_heard(1), "none has been heard yet");
-        elections.heard(120);
-        assert!(elections.is_heard(129) && !elections.is_heard(130));
-    }
-
-    #[test]
-    fn silence_or_the_end_of_its_link_calls_an_election() {
-        let elections = elections();
-        assert!(elections.is_due(150, 1, Some(2)));
-        elections.heard(150);
-        elections.lost(2);
-        assert!(elections.is_due(151, 1, Some(2)));
-        assert!(!elections.is_due(151, 1, Some(3)), "another member leads");
-        assert!(elections.is_due(151, 1, None));
-    }
-
-    #[test]
-    fn a_leader_that_was_given_up_and_is_heard_again_is_defended() {
-        let elections = elections();
-        assert!(!elections.is_loyal_again(121, 1), "openraft keeps the promise");
-        elections.give_up(1);
-        assert!(!elections.is_loyal_again(121, 1));
-        assert!(elections.is_due(121, 1, Some(2)));
-        elections.heard(130);
-        assert!(!elections.is_due(131, 1, Some(2)));
-        assert!(elections.is_loyal_again(150, 1) && !elections.is_loyal_again(151, 1));
-        assert!(!elections.is_loyal_again(131, 2), "there is another leader");
-    }
-
-    #[test]
-    fn after_many_elections_without_a_leader_they_are_asked_for_less_often() {
-        let elections = elections();
-        let asked = (200..700).filter(|tick| elections.is_due(*tick, 1, Some(2))).count();
-        assert_eq!(asked as u64, EVERY_TICK_MAX + 400 / RARE_TICKS);
-        elections.heard(700);
-        elections.lost(2);
-        assert!((701..711).all(|tick| elections.is_due(tick, 1, Some(2))));
-    }
-
-    #[test]
-    fn no_election_is_asked_for_while_another_is_under_way() {
-        let elections = elections();
-        elections.lost(2);
-        assert!(elections.is_due(130, 1, Some(2)));
-        assert!(!elections.is_due(131, 2, None));
-        assert!(!elections.is_due(140, 2, None));
-        assert!(elections.is_due(140 + JITTER_TICKS, 2, None));
-    }
-}
+mod tests;

@@ -54,7 +54,9 @@ pub struct Lease {
     /// The tick of the beat that was late. An answer to an earlier ping does not end the suspicion.
     suspect_since: AtomicU64,
     is_suspect: AtomicBool,
-    is_disk_hung: AtomicBool,
+    is_held_up: AtomicBool,
+    /// How many ticks the distance to the others adds to [`KEEPS_UP_FOR`].
+    distance_ticks: AtomicU64,
     is_overtaken: AtomicBool,
     /// Until this tick, the member counts as receiving a snapshot.
     behind_until: AtomicU64,
@@ -94,7 +96,8 @@ impl Lease {
             until: AtomicU64::new(0),
             suspect_since: AtomicU64::new(0),
             is_suspect: AtomicBool::new(false),
-            is_disk_hung: AtomicBool::new(false),
+            is_held_up: AtomicBool::new(false),
+            distance_ticks: AtomicU64::new(0),
             is_overtaken: AtomicBool::new(false),
             behind_until: AtomicU64::new(0),
             state: watch::Sender::new(LeaseState::Expired),
@@ -118,14 +121,19 @@ impl Lease {
     }
 
     /// True if this member can carry out commands soon: the leader has heard it a moment ago, and
-    /// its disk works. Else its clients are better served elsewhere, even if it leads.
+    /// neither its disk nor a link holds it up. Else its clients are better served elsewhere, even if it leads.
     pub fn keeps_up(&self) -> bool {
         let heard = self.until.load(Ordering::Acquire).saturating_sub(self.length_ticks);
         let tick = self.tick();
-        !self.is_disk_hung.load(Ordering::Acquire)
+        !self.is_held_up.load(Ordering::Acquire)
             && !self.is_overtaken()
-            && heard + ticks(KEEPS_UP_FOR) >= tick
-            && self.behind_until.load(Ordering::Acquire) < tick
+            && heard + self.patience_ticks() >= tick
+            && !self.receives_snapshot()
+    }
+
+    /// True for a moment after [`Self::note_snapshot`].
+    pub fn receives_snapshot(&self) -> bool {
+        self.behind_until.load(Ordering::Acquire) >= self.tick()
     }
 
     /// True from when this member has given up its leadership because of a stalled disk, until that works again.
@@ -141,12 +149,17 @@ impl Lease {
     /// Notes that a snapshot is arriving. The member applies no command until it is installed, so it does not keep
     /// up, and agents move their sessions away.
     pub fn note_snapshot(&self) {
-        self.behind_until.store(self.tick() + ticks(KEEPS_UP_FOR), Ordering::Release);
+        self.behind_until.store(self.tick() + self.patience_ticks(), Ordering::Release);
     }
 
-    /// Notes whether the disk of this member hangs.
-    pub fn set_disk_hung(&self, is_disk_hung: bool) {
-        self.is_disk_hung.store(is_disk_hung, Ordering::Release);
+    /// Notes whether a hung disk or a late link holds up this member's commands.
+    pub fn set_held_up(&self, is_held_up: bool) {
+        self.is_held_up.store(is_held_up, Ordering::Release);
+    }
+
+    /// Notes the round trip to the others. A renewal is one round trip old when it arrives, and may be backdated by two.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.distance_ticks.store(whole_ticks(round_trip * 3), Ordering::Release);
     }
 
     /// The state at the last beat, and its changes.
@@ -210,6 +223,10 @@ impl Lease {
         self.notify();
     }
 
+    fn patience_ticks(&self) -> u64 {
+        ticks(KEEPS_UP_FOR) + self.distance_ticks.load(Ordering::Acquire)
+    }
+
     fn notify(&self) {
         let state = self.state();
         self.state.send_if_modified(|last| std::mem::replace(last, state) != state);
@@ -218,7 +235,12 @@ impl Lease {
 
 /// How many ticks `time` has, at least one.
 pub fn ticks(time: Duration) -> u64 {
-    u64::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u64::MAX).max(1)
+    whole_ticks(time).max(1)
+}
+
+/// How many whole ticks fit into `time`.
+pub fn whole_ticks(time: Duration) -> u64 {
+    u64::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -293,9 +315,9 @@ mod tests {
         assert_eq!(lease.state(), LeaseState::Valid, "it may speak all the same");
         lease.renew(lease.tick());
         assert!(lease.keeps_up());
-        lease.set_disk_hung(true);
+        lease.set_held_up(true);
         assert!(!lease.keeps_up());
-        lease.set_disk_hung(false);
+        lease.set_held_up(false);
         lease.set_overtaken(true);
         assert!(!lease.keeps_up());
         lease.set_overtaken(false);

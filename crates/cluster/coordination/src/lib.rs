@@ -5,8 +5,8 @@
 //!   says which a single server may acknowledge before fsync, and `absence` which may come too late.
 //! - Time: `clock` is the logical time of the cluster, `timing` how long members wait for each other, and
 //!   `schedule` when tubes get jobs by the wall clock.
-//! - This member: `lease` says whether it may answer clients, `disk_health` how its disk is doing, and
-//!   `crowding` how fast it admits clients.
+//! - This member: `lease` says whether it may answer clients, `progress` whether it and its leader get their work done,
+//!   `disk_health` how its disk is doing, `intake` which entries it can store, and `crowding` how fast it admits clients.
 //! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads,
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
 //!   members takes next. `quorum_space` says whether enough of them have disk space for puts.
@@ -26,10 +26,12 @@ pub mod failure_detector;
 mod idle_reserves;
 pub mod inbox;
 pub mod incarnation;
+pub mod intake;
 pub mod leadership;
 pub mod lease;
 pub mod next_entry;
 pub mod outbox;
+pub mod progress;
 pub mod quorum_space;
 pub mod reachability;
 pub mod rollbacks;
@@ -39,9 +41,10 @@ pub mod session_host;
 pub mod timer_room;
 pub mod timing;
 pub mod versions;
+mod wait;
 mod zones;
 
 pub use incarnation::{OwnIncarnation, Signature};
 pub use lease::{Lease, LeaseState};
 pub use outbox::Outbox;
-pub use timing::Timing;
+pub use timing::{Pace, Timing};

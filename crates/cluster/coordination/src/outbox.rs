@@ -69,8 +69,21 @@ struct Ops {
     /// To be sent again before anything else, oldest first.
     resend: VecDeque<Part>,
     sent_weight: Weight,
+    /// How often ops were applied or sequenced.
+    steps: u64,
     /// The sum of everything here.
     weight: Weight,
+}
+
+/// How the ops of an outbox are getting on.
+#[derive(Clone, Copy, Debug)]
+pub struct Flow {
+    /// It grows whenever the leader has done what clients wait for.
+    pub steps: u64,
+    /// Somebody waits for the leader.
+    pub is_awaited: bool,
+    /// The bytes of the bodies that are sent and not applied.
+    pub sent_bytes: usize,
 }
 
 /// The size of ops, for the limits.
@@ -266,6 +279,7 @@ impl Outbox {
         while is_first_applied(&ops.sent, number) {
             let part = ops.sent.pop_front().expect("there is a first one");
             ops.sent_weight.remove(Weight::of(&part));
+            ops.steps += 1;
             ops.weight.remove(Weight::of(&part));
         }
         while is_first_applied(&ops.resend, number) {
@@ -322,6 +336,17 @@ impl Outbox {
         weight.ops > weight.early
     }
 
+    /// How the ops are getting on.
+    pub fn flow(&self) -> Flow {
+        let ops = self.ops.lock();
+        let is_opening = |part: &Part| matches!(part, Part::Open { .. });
+        let awaits_opening =
+            ops.is_open && ops.sent.front().or(ops.resend.front()).is_some_and(is_opening);
+        let is_awaited =
+            ops.weight.ops > ops.weight.early || ops.sequenced < ops.last_early || awaits_opening;
+        Flow { steps: ops.steps, is_awaited, sent_bytes: ops.sent_weight.bytes }
+    }
+
     fn notice_absence(&self, ops: &mut Ops) {
         if self.lease.state() == LeaseState::Valid || !ops.absence.extend() {
             return;
@@ -351,6 +376,8 @@ impl Ops {
     }
 
     fn sequence(&mut self, last: OpNumber) -> Vec<ConnectionNumber> {
+        // The leader sequences early ops even while it commits nothing.
+        self.steps += u64::from(last > self.sequenced && self.weight.ops == self.weight.early);
         self.sequenced = self.sequenced.max(last);
         let count = self.unanswered.partition_point(|(number, _)| *number <= last);
         self.unanswered.drain(..count).map(|(_, connection)| connection).collect()

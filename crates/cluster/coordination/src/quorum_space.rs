@@ -1,7 +1,7 @@
 //! How much disk space a quorum has left for puts.
 //!
-//! A member cannot refuse a replicated put. So one with more space could use up the reserves of the others, after which
-//! no quorum could write the deletes that free them.
+//! A member cannot refuse a replicated put if the leader needs it for a quorum. So one with more space could use up the
+//! reserves of the others, after which no quorum could write the deletes that free them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,6 +16,9 @@ const WRITING_LIFE: Duration = Duration::from_secs(2);
 
 /// A member with less space than this counts as full, because puts would soon have used it, bytes.
 const FULL_BYTES: u64 = 1 << 20;
+
+/// A member with less space than this is no better leader than one that is full, bytes.
+const SPACIOUS_BYTES: u64 = 32 << 20;
 
 /// The recent reports of other members.
 #[derive(Debug, Default)]
@@ -49,6 +52,12 @@ impl SpaceReports {
         let is_full =
             |report: &Report| report.left_bytes < FULL_BYTES && now < report.at + REPORT_LIFE;
         self.shortages.iter().filter(|(_, report)| is_full(report)).map(|(id, _)| *id).collect()
+    }
+
+    /// True if `member` has reported no shortage that would soon make it refuse puts.
+    pub fn has_space(&self, member: u64, now: Duration) -> bool {
+        let is_short = |it: &Report| it.left_bytes < SPACIOUS_BYTES && now < it.at + REPORT_LIFE;
+        !self.shortages.get(&member).is_some_and(is_short)
     }
 
     /// The most bytes that each member of some running quorum has left. `None` if one such quorum has reported no

@@ -70,6 +70,11 @@ impl Roster {
         self.voters.last().expect("a cluster has voters")
     }
 
+    /// True if `members` are a majority of each set of voters.
+    pub fn is_quorum(&self, members: &Members) -> bool {
+        self.voters.iter().all(|voters| (voters & members).len() > voters.len() / 2)
+    }
+
     /// The members of all sets of voters.
     pub fn all_voters(&self) -> Members {
         self.voters.iter().flatten().copied().collect()

@@ -1,4 +1,7 @@
 //! The times of a cluster: those that can be set, and those that follow from them.
+//!
+//! A lease and a refusal of votes are promises, so they last exactly as long as is set. Every other time is only patience.
+//! What is set is its minimum, and it grows with the measured [`Pace`].
 
 use std::time::Duration;
 
@@ -31,6 +34,23 @@ pub struct Timing {
     pub silent_release: bool,
 }
 
+/// How fast the cluster has recently worked, as one member has measured it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pace {
+    /// The round trip to the furthest voter.
+    pub round_trip: Duration,
+    /// The longest recent wait for a commit.
+    pub commit: Duration,
+}
+
+impl Pace {
+    /// How long to wait for a step that needs a commit, if `least` suffices on a fast cluster. A commit that begins a new
+    /// log segment takes several times as long as others.
+    pub fn allow(self, least: Duration) -> Duration {
+        least + self.commit * 3 + self.round_trip * 4
+    }
+}
+
 impl Timing {
     /// The time between two wakeups of a member while all is well. One heartbeat may be late by most of that
     /// before any timeout is reached.
@@ -49,18 +69,28 @@ impl Timing {
         self.lease + (self.lease / 4).max(LEASE_MARGIN_MIN)
     }
 
-    /// How long the leader may leave the pings of a member unanswered.
-    pub fn silence_max(&self) -> Duration {
-        self.election_max
+    /// How long the leader may leave the pings of a member unanswered, or a quorum its heartbeats. A heartbeat waits for the
+    /// answer to the one before it.
+    pub fn silence_max(&self, pace: Pace) -> Duration {
+        self.election_max + pace.round_trip * 2
     }
 
     /// How long a question may take, with the opening of the link.
-    pub fn answer_limit(&self) -> Duration {
-        self.election_max * 3 / 2
+    pub fn answer_limit(&self, pace: Pace) -> Duration {
+        self.election_max * 3 / 2 + pace.round_trip * 5
     }
 
-    /// How long a pooled link may be silent while an answer is due. Longer than a slow disk takes:
-    /// a new link would not help then.
+    /// How long a member may take to save a vote. It waits for all earlier writes, and needs two fsyncs of its own.
+    pub fn vote_limit(&self) -> Duration {
+        Duration::from_secs(10) + self.election_max * 4
+    }
+
+    /// What a raised `election_max` adds to the patience with disks and commits.
+    pub fn extension(&self) -> Duration {
+        self.election_max.saturating_sub(Self::default().election_max) * 3 / 4
+    }
+
+    /// How long a pooled link may be silent while an answer is due.
     pub fn link_silence_max(&self) -> Duration {
         self.election_max * 5 / 2
     }
@@ -69,12 +99,6 @@ impl Timing {
     /// again.
     pub fn dial_limit(&self) -> Duration {
         self.election_max * 4
-    }
-
-    /// How long openraft waits for the answer to a heartbeat before it sends the next one. Less
-    /// than `election_max`, after which the follower may elect another leader.
-    pub fn heartbeat_limit(&self) -> Duration {
-        self.election_max * 3 / 4
     }
 }
 

@@ -56,6 +56,7 @@ mod identity;
 mod pool;
 mod port;
 mod refusals;
+mod round_trips;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -69,4 +70,5 @@ pub use handshake::{LINK_BYTE, PROTOCOL_VERSION};
 pub use identity::{LocalIdentity, Peer, Purpose, Secret, SecretError};
 pub use pool::{LinkPool, PoolLimits};
 pub use port::{Guests, HANDSHAKES_MAX, MemberPort};
+pub use round_trips::RoundTrip;
 pub use stream::{BUFFERED_BYTES_MAX, Link, LinkReader, LinkWriter};

@@ -12,19 +12,24 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::dial::{dial, dial_socket};
 use super::error::{DialError, LinkError};
 use super::failures::Failures;
 use super::frame::Frame;
 use super::identity::{LocalIdentity, Purpose};
+use super::round_trips::{RoundTrip, RoundTrips};
 use super::stream::Link;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::task;
 
 /// The most requests without an answer on one link; as many more may wait to be sent.
 const REQUESTS_MAX: usize = 64;
+
+/// The round trips that are added to [`PoolLimits::dial`] and to [`PoolLimits::silence`].
+const DIAL_ROUND_TRIPS: u32 = 5;
+const SILENCE_ROUND_TRIPS: u32 = 2;
 
 /// Links to other members. Clones share them.
 #[derive(Clone)]
@@ -39,12 +44,13 @@ struct Dialer {
     limits: PoolLimits,
     observer: Observer,
     failures: Failures,
+    round_trips: RoundTrips,
 }
 
 /// Is told of each attempt to dial a member, and whether its port refused.
 type Observer = Box<dyn Fn(u64, bool) + Send + Sync>;
 
-/// How long members wait for each other.
+/// How long members wait for each other, besides the measured round trips.
 #[derive(Clone, Copy, Debug)]
 pub struct PoolLimits {
     /// For a link to open.
@@ -65,6 +71,17 @@ type Requests = mpsc::Sender<Option<Request>>;
 struct Request {
     kind: u8,
     body: Vec<u8>,
+    /// How long the other member may work on it.
+    work: Duration,
+    answer: oneshot::Sender<Frame>,
+}
+
+/// A request that awaits its answer.
+struct Asked {
+    id: u64,
+    work: Duration,
+    /// When it was sent, if the answer waits for nothing but the network.
+    measured_from: Option<Instant>,
     answer: oneshot::Sender<Frame>,
 }
 
@@ -76,7 +93,8 @@ impl LinkPool {
         observer: impl Fn(u64, bool) + Send + Sync + 'static,
     ) -> Self {
         let (observer, failures) = (Box::new(observer), Failures::default());
-        let dialer = Arc::new(Dialer { us: Arc::clone(us), limits, observer, failures });
+        let (us, round_trips) = (Arc::clone(us), RoundTrips::default());
+        let dialer = Arc::new(Dialer { us, limits, observer, failures, round_trips });
         Self { dialer, links: Arc::default() }
     }
 
@@ -103,15 +121,31 @@ impl LinkPool {
     /// answer. The request may have been sent even if the caller gives up.
     pub async fn ask(
         &self,
-        (member, address): (u64, &str),
+        to: (u64, &str),
         purpose: Purpose,
         kind: u8,
         body: Vec<u8>,
     ) -> Option<Frame> {
+        self.ask_for_work(to, purpose, (kind, body), Duration::ZERO).await
+    }
+
+    /// Like [`Self::ask`], for a request on which the member may `work` that long. Later requests on that link wait too.
+    pub async fn ask_for_work(
+        &self,
+        (member, address): (u64, &str),
+        purpose: Purpose,
+        (kind, body): (u8, Vec<u8>),
+        work: Duration,
+    ) -> Option<Frame> {
         let (answer, answered) = oneshot::channel();
-        let request = Request { kind, body, answer };
+        let request = Request { kind, body, work, answer };
         self.requests(member, address, purpose).try_send(Some(request)).ok()?;
         answered.await.ok()
+    }
+
+    /// The round trip to `member`, as measured on the link for heartbeats.
+    pub fn round_trip(&self, member: u64) -> RoundTrip {
+        self.dialer.round_trips.of(member)
     }
 
     /// Opens the link that [`Self::ask`] needs, if there is none.
@@ -168,7 +202,8 @@ impl LinkPool {
 
 impl Dialer {
     async fn dial(&self, member: u64, address: &str, purpose: Purpose) -> Result<Link, DialError> {
-        let dialled = dial(&self.us, member, address, purpose, self.limits.dial).await;
+        let limit = self.limits.dial + self.round_trips.of(member).usual * DIAL_ROUND_TRIPS;
+        let dialled = dial(&self.us, member, address, purpose, limit).await;
         (self.observer)(member, matches!(dialled, Err(DialError::Refused)));
         dialled.inspect_err(|error| self.failures.record(member, address, error))
     }
@@ -184,7 +219,7 @@ impl Dialer {
         while let Some(first) = requests.recv().await {
             match self.dial(member, address, purpose).await {
                 Ok(link) => {
-                    let ended = carry(link, first, &mut requests, self.limits.silence).await;
+                    let ended = self.carry(link, (member, purpose), first, &mut requests).await;
                     tracing::debug!(member, ?purpose, ?ended, "a pooled link has ended");
                     if matches!(ended, Err(LinkError::TimedOut)) {
                         self.failures.record(member, address, &DialError::TimedOut);
@@ -198,45 +233,56 @@ impl Dialer {
             }
         }
     }
-}
 
-/// Sends requests as they come, and passes the answers to their callers. Ends with the link, or
-/// when an answer is due and nothing has come for `link_silence_max`.
-async fn carry(
-    link: Link,
-    first: Option<Request>,
-    requests: &mut mpsc::Receiver<Option<Request>>,
-    link_silence_max: Duration,
-) -> Result<(), LinkError> {
-    let (mut reader, mut writer) = link.split();
-    let (mut asked, mut id) = (VecDeque::new(), 0_u64);
-    let mut silence = pin!(sleep(link_silence_max));
-    let mut next = first;
-    loop {
-        if let Some(request) = next.take().filter(|request| !request.answer.is_closed()) {
-            if asked.is_empty() {
-                silence.set(sleep(link_silence_max));
+    /// Sends requests as they come, and passes the answers to their callers. Ends with the link, or when an answer is overdue.
+    async fn carry(
+        &self,
+        link: Link,
+        (member, purpose): (u64, Purpose),
+        first: Option<Request>,
+        requests: &mut mpsc::Receiver<Option<Request>>,
+    ) -> Result<(), LinkError> {
+        let (mut reader, mut writer) = link.split();
+        let (mut asked, mut id) = (VecDeque::<Asked>::new(), 0_u64);
+        let patience = |work: Duration| {
+            let round_trip = self.round_trips.of(member).usual;
+            sleep(self.limits.silence + work + round_trip * SILENCE_ROUND_TRIPS)
+        };
+        let mut silence = pin!(patience(Duration::ZERO));
+        let mut next = first;
+        loop {
+            if let Some(request) = next.take().filter(|request| !request.answer.is_closed()) {
+                let Request { kind, body, work, answer } = request;
+                if asked.is_empty() {
+                    silence.set(patience(work));
+                }
+                id += 1;
+                writer.feed(kind, id, &body);
+                writer.flush().await?;
+                let is_quick = work.is_zero() && asked.iter().all(|it| it.work.is_zero());
+                let measured_from = (is_quick && purpose == Purpose::Heartbeat).then(Instant::now);
+                asked.push_back(Asked { id, work, measured_from, answer });
             }
-            id += 1;
-            writer.feed(request.kind, id, &request.body);
-            writer.flush().await?;
-            asked.push_back((id, request.answer));
-        }
-        tokio::select! {
-            frame = reader.next() => {
-                let Some(frame) = frame? else { return Ok(()) };
-                silence.set(sleep(link_silence_max));
-                let first = asked.pop_front().filter(|(asked, _)| *asked == frame.id);
-                let misanswered = LinkError::Misanswered { asked: id, answered: frame.id };
-                let (_, answer) = first.ok_or(misanswered)?;
-                // The caller may have given up.
-                drop(answer.send(frame));
+            tokio::select! {
+                frame = reader.next() => {
+                    let Some(frame) = frame? else { return Ok(()) };
+                    let misanswered = LinkError::Misanswered { asked: id, answered: frame.id };
+                    let first = asked.pop_front().filter(|it| it.id == frame.id).ok_or(misanswered)?;
+                    if let Some(sent) = first.measured_from {
+                        self.round_trips.add(member, sent.elapsed());
+                    }
+                    if let Some(second) = asked.front() {
+                        silence.set(patience(second.work));
+                    }
+                    // The caller may have given up.
+                    drop(first.answer.send(frame));
+                }
+                request = requests.recv(), if asked.len() < REQUESTS_MAX => match request {
+                    Some(request) => next = request,
+                    None => return Ok(()),
+                },
+                () = &mut silence, if !asked.is_empty() => return Err(LinkError::TimedOut),
             }
-            request = requests.recv(), if asked.len() < REQUESTS_MAX => match request {
-                Some(request) => next = request,
-                None => return Ok(()),
-            },
-            () = &mut silence, if !asked.is_empty() => return Err(LinkError::TimedOut),
         }
     }
 }

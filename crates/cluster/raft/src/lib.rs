@@ -13,6 +13,7 @@
 
 mod cluster;
 mod encoding;
+mod entry_sizes;
 mod failures;
 mod log_store;
 mod logged_credentials;

@@ -22,11 +22,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
+use super::entry_sizes::{EntrySizes, entry_bytes};
 use super::logged_credentials::LoggedCredentials;
 use super::placeholders;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_coordination::clock::LogicalClock;
+use beanpole_coordination::elections::Ballot;
 use beanpole_datadir::{LogFound, codec};
+use beanpole_system::clock::since_boot;
 use beanpole_system::offload::{self, LARGE_BYTES};
 use beanpole_system::simulated::{Event, observe};
 use beanpole_wal::wal::{EntryId, Wal};
@@ -49,11 +52,9 @@ const CUT_BYTES: u64 = 4 << 20;
 /// The most that one read takes from the write-ahead log, bytes. It returns at least one entry.
 const READ_BYTES_MAX: usize = 2 << 20;
 
-/// The memory of an entry without its bodies, bytes.
-const ENTRY_OVERHEAD_BYTES: usize = 256;
-
-/// The memory of an op without its body, bytes.
-const OP_OVERHEAD_BYTES: usize = 96;
+/// The most entries and bytes that may wait for the disk. The log thread's queue blocks at twice as many operations.
+const UNSYNCED_ENTRIES_MAX: u64 = 4096;
+const UNSYNCED_BYTES_MAX: u64 = 20 << 20;
 
 /// A handle to the log. Clones share it.
 #[derive(Clone)]
@@ -82,10 +83,13 @@ struct Shared {
 struct State {
     vote: Option<Vote>,
     is_saving_vote: bool,
+    /// How long saving the last vote has taken.
+    saving_time: Duration,
     purged: Option<LogId>,
     last: Option<LogId>,
     recent: VecDeque<Recent>,
     recent_bytes: usize,
+    sizes: EntrySizes,
     synced: u64,
     /// The number of truncations. A sync that began before the last one does not count for entries
     /// after it.
@@ -134,6 +138,17 @@ impl LogStore {
         self.shared.state.lock().is_saving_vote
     }
 
+    /// The last vote that is saved.
+    pub(super) fn vote(&self) -> Option<Vote> {
+        self.shared.state.lock().vote
+    }
+
+    pub(super) fn ballot(&self) -> Ballot {
+        let state = self.shared.state.lock();
+        let term = state.vote.map_or(0, |vote| vote.leader_id.term);
+        Ballot { term, saving_time: state.saving_time, is_saving: state.is_saving_vote }
+    }
+
     /// The memory of all entries appended since the process started, bytes.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.shared.appended_bytes.load(Ordering::Relaxed)
@@ -149,12 +164,25 @@ impl LogStore {
         self.shared.state.lock().synced
     }
 
-    /// The size of the large entries that are not on disk yet.
-    pub(super) fn unsynced_large_bytes(&self) -> usize {
+    /// The size of the large entries after `index` that are in memory.
+    pub(super) fn large_bytes_after(&self, index: u64) -> usize {
         let state = self.shared.state.lock();
-        let unsynced =
-            state.recent.iter().rev().take_while(|it| it.entry.log_id.index > state.synced);
-        unsynced.map(|recent| recent.bytes).filter(|bytes| *bytes >= LARGE_BYTES).sum()
+        let later = state.recent.iter().rev().take_while(|it| it.entry.log_id.index > index);
+        later.map(|recent| recent.bytes).filter(|bytes| *bytes >= LARGE_BYTES).sum()
+    }
+
+    /// True if so much waits for the disk that more would block the main thread, or exceed the log's share of memory.
+    pub(super) fn is_backed_up(&self) -> bool {
+        let state = self.shared.state.lock();
+        let entries = state.last.map_or(0, |last| last.index).saturating_sub(state.synced);
+        // A single entry may be of any size.
+        let is_large = entries > 1 && state.sizes.after(state.synced + 1) > UNSYNCED_BYTES_MAX;
+        entries >= UNSYNCED_ENTRIES_MAX || is_large
+    }
+
+    /// The size of the entries that this process has appended, and not applied.
+    pub(super) fn unapplied_bytes(&self) -> u64 {
+        self.shared.state.lock().sizes.after(self.shared.applied.load(Ordering::Relaxed))
     }
 
     /// The last entry, on disk or not.
@@ -164,7 +192,7 @@ impl LogStore {
 
     /// The current term.
     pub(super) fn term(&self) -> u64 {
-        self.shared.state.lock().vote.map_or(0, |vote| vote.leader_id.term)
+        self.ballot().term
     }
 
     /// Whether the vote is for another member than `own`.
@@ -172,10 +200,15 @@ impl LogStore {
         self.shared.state.lock().vote.is_some_and(|vote| vote.leader_id.node_id != own)
     }
 
+    /// The last entry, even if it is purged.
+    pub(super) fn last_id(&self) -> Option<LogId> {
+        let state = self.shared.state.lock();
+        state.last.or(state.purged)
+    }
+
     /// The term and the index of the last entry.
     pub(super) fn end(&self) -> (u64, u64) {
-        let state = self.shared.state.lock();
-        state.last.or(state.purged).map_or((0, 0), |id| (id.leader_id.term, id.index))
+        self.last_id().map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
     /// True if the entry `index` and all after it are in memory.
@@ -320,6 +353,7 @@ impl State {
         let index = entry.log_id.index;
         self.first_appended = Some(self.first_appended.unwrap_or(index).min(index));
         self.recent_bytes += bytes;
+        self.sizes.push(index, bytes as u64);
         self.recent.push_back(Recent { entry, bytes });
     }
 
@@ -416,11 +450,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         if let Some(wal) = &self.shared.wal {
-            let (done, synced) = oneshot::channel();
             let bytes = Bytes::from(codec::bytes(&encoding::plain_vote(vote)));
-            self.shared.state.lock().is_saving_vote = true;
-            wal.save_vote(bytes, Box::new(move || _ = done.send(())));
-            synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))?;
+            // That the chosen candidate has won promises nothing new, and waiting would slow each election by two fsyncs.
+            if self.vote().is_some_and(|saved| saved.leader_id == vote.leader_id) {
+                wal.amend_vote(bytes);
+            } else {
+                let ((done, synced), began) = (oneshot::channel(), since_boot());
+                self.shared.state.lock().is_saving_vote = true;
+                wal.save_vote(bytes, Box::new(move || _ = done.send(())));
+                synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))?;
+                self.shared.state.lock().saving_time = since_boot().saturating_sub(began);
+            }
         }
         observe(|| Event::Voted(vote.leader_id.term, vote.leader_id.node_id));
         let mut state = self.shared.state.lock();
@@ -453,6 +493,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             state.push(entry, bytes);
         }
         let last = state.last.map_or(0, |last| last.index);
+        let unneeded = shared.applied.load(Ordering::Relaxed).min(state.synced);
+        state.sizes.forget_up_to(unneeded);
         let Some(wal) = &shared.wal else {
             state.synced = last;
             drop(state);
@@ -462,7 +504,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        let unneeded = shared.applied.load(Ordering::Relaxed).min(state.synced);
         state.shrink(unneeded, self.shared.recent_bytes_max);
         // If applying is far behind, it has to read the write-ahead log.
         let synced = state.synced;
@@ -494,6 +535,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             state.recent_bytes -= recent.bytes;
         }
+        state.sizes.truncate_after(index.unwrap_or(0));
         state.last = last_log_id.or(state.purged);
         state.synced = state.synced.min(index.unwrap_or(0));
         state.truncations += 1;
@@ -516,6 +558,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // A durable checkpoint has everything that is purged, even if it was never in this log.
         state.synced = state.synced.max(log_id.index);
         state.shrink(log_id.index, 0);
+        state.sizes.forget_up_to(log_id.index);
         if let Some(wal) = &self.shared.wal {
             wal.purge(encoding::entry_id(&log_id));
         }
@@ -537,16 +580,4 @@ async fn decode(records: Vec<(EntryId, Bytes)>) -> io::Result<Vec<Entry>> {
 /// False if a power failure may take the entry back.
 fn is_lasting(entry: &Entry) -> bool {
     !matches!(&entry.payload, Payload::Normal(command) if !command.is_lasting())
-}
-
-/// The memory of an entry with its bodies, bytes.
-pub(super) fn entry_bytes(entry: &Entry) -> usize {
-    let Payload::Normal(command) = &entry.payload else { return ENTRY_OVERHEAD_BYTES };
-    let op_bytes = |op: &beanpole_queue::Op| OP_OVERHEAD_BYTES + op.action.body_bytes();
-    let sizes = command.batch().parts.iter().map(|part| match part {
-        beanpole_queue::Part::Ops { ops, .. } => ops.iter().map(op_bytes).sum(),
-        beanpole_queue::Part::Operator { action, .. } => action.bytes(),
-        _ => 0,
-    });
-    ENTRY_OVERHEAD_BYTES + sizes.sum::<usize>()
 }

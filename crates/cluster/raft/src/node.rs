@@ -39,10 +39,9 @@ use beanpole_datadir::{
     FIRST_MEMBER, OpenError, OpenOptions, Restart, StorageGauges, Store, Upkeep, codec,
 };
 use beanpole_link::{LinkPool, LocalIdentity, MemberPort, PoolLimits, Secret};
-use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Problem, Setup};
 use beanpole_queue::{Counters, Incarnation, MemberId};
-use beanpole_system::clock::Clock;
+use beanpole_system::clock::{Clock, since_boot};
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
@@ -270,8 +269,13 @@ impl Opened {
         let cluster = Arc::new(Cluster {
             inbox: Arc::default(),
             leadership: Leadership::default(),
-            elections: Elections::new(&timing),
-            voting: tokio::sync::RwLock::default(),
+            elections: Elections::new(
+                &timing,
+                log.term(),
+                log.follows_another(member),
+                since_boot(),
+            ),
+            want_campaign: Notify::new(),
             failure_detector: FailureDetector::new(&timing),
             applied_indexes: AppliedIndexes::default(),
             metrics: Mutex::new(raft.metrics()),
@@ -280,7 +284,7 @@ impl Opened {
             clone_warnings: Throttle::default(),
             others_window: Default::default(),
             rolled_back: Notify::new(),
-            disk_health: Mutex::default(),
+            standing: Mutex::default(),
             want_catch_up: Notify::new(),
             want_beat: Notify::new(),
             pinging: Mutex::default(),
@@ -292,6 +296,7 @@ impl Opened {
             delegate: OnceLock::new(),
             repair: Default::default(),
             shortages: Default::default(),
+            intake: Mutex::default(),
             known: Default::default(),
             identity,
             raft,
@@ -517,17 +522,16 @@ fn failed(error: impl std::fmt::Display) -> StartError {
 
 fn config(timing: &Timing) -> Result<Arc<Config>, StartError> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let lease = millis(timing.election_max);
     let config = Config {
         cluster_name: "beanpole".to_owned(),
-        // Only the timeout of a heartbeat, because `cluster/liveness/ticker` sends them.
-        heartbeat_interval: millis(timing.heartbeat_limit()),
+        // Only a timeout, because `cluster/liveness/ticker` sends the heartbeats.
+        heartbeat_interval: millis(timing.link_silence_max()),
         enable_heartbeat: false,
-        // Also the timeout of a vote request; `beanpole_coordination::elections` decides when to send one.
-        election_timeout_min: lease - 1,
-        election_timeout_max: lease,
-        enable_elect: !planted::is(Bug::NoElections),
-        enable_pre_vote: Some(!planted::is(Bug::NoPreVote)),
+        // openraft's timers cannot follow the pace of the cluster, so they are long enough never to matter.
+        // `cluster/liveness/campaign` decides when to ask for votes, and when to refuse them.
+        election_timeout_min: millis(timing.vote_limit()),
+        election_timeout_max: millis(timing.vote_limit()) + 1,
+        enable_elect: false,
         // By default, a restarted leader would raise the term at once, without a pre-vote.
         enable_leader_restore: Some(false),
         max_payload_entries: 1024,

@@ -20,6 +20,7 @@ use super::cluster::Cluster;
 use super::roles::Roles;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
 use beanpole_coordination::deferred_sync::{has_only_deferrable_ops, may_defer_sync};
+use beanpole_coordination::lease::TICK;
 use beanpole_coordination::next_entry::NextEntry;
 use beanpole_queue::{Batch, Level, LogicalTime, MemberId, Part};
 use beanpole_system::simulated::reached;
@@ -187,6 +188,8 @@ struct Term<'a> {
     next: NextEntry,
     in_flight: VecDeque<Proposal>,
     proposed_at: LogicalTime,
+    /// No quorum answers, or this member's own disk is far behind. More entries would only pile up.
+    is_blocked: bool,
     /// An entry that only advances time is in flight.
     is_advancing: bool,
     /// The end of the last [`ADVANCE_PAUSE`].
@@ -210,6 +213,7 @@ impl<'a> Term<'a> {
             next: NextEntry::default(),
             in_flight: VecDeque::new(),
             proposed_at: LogicalTime(0),
+            is_blocked: false,
             is_advancing: false,
             paused_until: LogicalTime(0),
             refusals: 0,
@@ -226,9 +230,11 @@ impl<'a> Term<'a> {
             let now = self.cluster.clock.now();
             // Logical time keeps running without a quorum. Record the outage, so that what expires
             // during it is not counted against clients.
-            if self.cluster.is_timer_due(now) && !self.cluster.leads_a_majority() {
+            let has_quorum = self.cluster.leads_a_majority();
+            if !has_quorum && self.cluster.is_timer_due(now) {
                 self.away_at = Some(now);
             }
+            self.is_blocked = !has_quorum || self.cluster.log.is_backed_up();
             while self.has_room(now) {
                 let Some((batch, is_advance)) = self.next_batch(now) else { break };
                 self.proposed_at = now;
@@ -264,6 +270,7 @@ impl<'a> Term<'a> {
     fn has_room(&self, now: LogicalTime) -> bool {
         let is_filled = || self.awaited_ops() >= FILLED_OPS;
         match self.in_flight.len() {
+            _ if self.is_blocked => false,
             few if few < PROPOSALS_ALWAYS => true,
             many if many >= PROPOSALS_MAX => false,
             some => self.next_at() <= now || (some < PROPOSALS_FILLED && is_filled()),
@@ -413,6 +420,9 @@ impl<'a> Term<'a> {
 
     /// How long to sleep until another entry may or must be proposed.
     fn sleep(&self, now: LogicalTime) -> Duration {
+        if self.is_blocked {
+            return TICK;
+        }
         let must_wait = (PROPOSALS_ALWAYS..PROPOSALS_MAX).contains(&self.in_flight.len());
         let next_at = must_wait.then(|| self.next_at());
         let deadline = self.cluster.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);

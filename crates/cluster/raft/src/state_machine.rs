@@ -8,7 +8,7 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
 use super::encoding;
-use super::log_store::entry_bytes;
+use super::entry_sizes::entry_bytes;
 use super::placeholders;
 use super::replica::{Replica, refuse};
 use super::types::{

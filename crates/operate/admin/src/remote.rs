@@ -34,6 +34,10 @@ pub const STANDING_REQUEST: u8 = b'=';
 /// The greeting of a member that accepts the token, but serves no clients.
 pub const GREETING_WITHOUT_QUORUM: &str = "authenticated, without a quorum";
 
+/// During a long request, the member is checked at this interval. It counts as frozen if a check takes the second time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const FROZEN_AFTER: Duration = Duration::from_millis(3_500);
+
 /// The longest CA certificate file, bytes.
 const CA_BYTES_MAX: u64 = 64 << 10;
 
@@ -99,11 +103,12 @@ impl Remote {
             },
         };
         let (path, limit) = (PathBuf::from(&address), limit.unwrap_or_else(|| limit_of(request)));
-        let Ok(reply) = timeout(limit, exchange(&mut stream, request, is_first, &path)).await
-        else {
-            return Err(AskError::TimedOut { path, limit });
+        let reply = tokio::select! {
+            biased;
+            reply = timeout(limit, exchange(&mut stream, request, is_first, &path)) => reply.map_err(|_| limit),
+            () = until_frozen(&address) => Err(FROZEN_AFTER),
         };
-        let reply = reply?;
+        let reply = reply.map_err(|limit| AskError::TimedOut { path, limit })??;
         // The caller retries, and this member may have lost its quorum.
         if !matches!(reply, Reply::Refused { is_under_way: true, .. }) {
             *open = Some((address, stream));
@@ -183,6 +188,16 @@ pub async fn fetch_standing(address: &str) -> Option<Standing> {
     match decode_reply(fetch_text(address, STANDING_REQUEST).await.ok()?.as_bytes()) {
         Ok(Reply::Setup(SetupReply::Standing(standing))) => Some(standing),
         _ => None,
+    }
+}
+
+/// Completes when the member no longer answers. A request may take a minute, so its own limit would show that too late.
+async fn until_frozen(address: &str) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if timeout(FROZEN_AFTER, fetch_ca(address)).await.is_err() {
+            return;
+        }
     }
 }
 

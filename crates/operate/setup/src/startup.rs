@@ -140,7 +140,15 @@ pub async fn join(
         };
         let cluster = Cluster::find(token).await?;
         cluster.redeem(token, &layout.credentials(), None).await?;
-        match cluster.remote.ask(&request, None).await? {
+        let reply = cluster.remote.ask(&request, None).await.inspect_err(|error| {
+            if let AskError::TimedOut { path, .. } = error {
+                progress(&format!(
+                    "the member at {} does not answer, so another one is asked",
+                    path.display()
+                ));
+            }
+        });
+        match reply? {
             Reply::Done { .. } => Ok(None),
             Reply::Refused { reason, is_under_way: true, .. } => Ok(Some(reason)),
             reply => Err(SetupError::of_reply(reply)),

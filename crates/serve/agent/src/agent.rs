@@ -10,7 +10,6 @@ use super::abandoned::AbandonedPuts;
 use super::figures::Libraries;
 use super::peer::Peer;
 use super::refusal_log::RefusalLog;
-use super::thaws::Thaws;
 use beanpole_client::Client;
 use beanpole_system::memory::{Transit, available_bytes};
 use beanpole_system::receipts::Resets;
@@ -33,7 +32,6 @@ pub(super) struct Agent {
     pub(super) refusal_log: RefusalLog,
     /// Limits the log lines about clients that are not admitted.
     strangers: Throttle,
-    pub(super) thaws: Thaws,
     pub(super) phase: watch::Sender<Phase>,
     /// The drain is over, so a floating address can move.
     pub(super) is_ending: AtomicBool,
@@ -71,7 +69,6 @@ impl Agent {
             abandoned: AbandonedPuts::default(),
             refusal_log: RefusalLog::default(),
             strangers: Throttle::default(),
-            thaws: Thaws::default(),
             phase: watch::Sender::new(Phase::Serving),
             is_ending: AtomicBool::new(false),
             holders: Census::default(),

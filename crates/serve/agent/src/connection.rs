@@ -406,7 +406,7 @@ impl Connection<'_> {
     fn is_late_keyed_put(&self, command: &Command) -> bool {
         matches!(command, Command::Put { .. })
             && self.account.is_keyed
-            && self.agent.thaws.may_have_delayed(self.library.heard_at)
+            && self.agent.client.may_have_been_frozen(self.library.heard_at)
             && (self.library.is_ending || self.library.socket.has_input_ended())
     }
 

@@ -24,7 +24,6 @@ mod probe;
 mod refusal_log;
 mod refusals;
 mod replies;
-mod thaws;
 
 pub use figures::{Figures, Libraries};
 pub use listener::{Admission, serve};

@@ -68,7 +68,6 @@ pub fn serve<'a>(
             biased;
             () = stop => {}
             () = port.serve_and_drain(listener, drain) => {}
-            never = port.agent.thaws.watch() => match never {},
             never = follow_memory(&port.agent.transit) => match never {},
         }
         port.stop().await;

@@ -83,6 +83,13 @@ impl Client {
         self.0.members.has_answering()
     }
 
+    /// Whether input that this process has read at this boot time may have waited for seconds, because the process was frozen.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_been_frozen(&self, read_at: Duration) -> bool {
+        self.0.members.thaws.may_have_delayed(read_at)
+    }
+
     /// Whether all members that answer refuse puts, while another one is running and might accept them.
     #[must_use]
     pub fn may_refuse_needlessly(&self) -> bool {

@@ -63,6 +63,7 @@ mod shared;
 mod state;
 #[cfg(test)]
 mod tests;
+mod thaws;
 mod trunk;
 mod view;
 

@@ -175,7 +175,7 @@ impl Members {
     /// Keeps a connection to `address`, for as long as it is in this place.
     async fn keep_at(self: &Arc<Self>, member: usize, address: &str) {
         let endpoint = Endpoint::new(address);
-        let mut backoff = Backoff::new();
+        let (mut backoff, round_trip) = (Backoff::new(), Mutex::default());
         // So that one line is logged for each reason, and not one for each attempt.
         let mut said = String::new();
         // The id of the member that was last found here.
@@ -186,7 +186,7 @@ impl Members {
             let mut hint = self.hint(id);
             let dialled = tokio::select! {
                 biased;
-                dialled = dial(&endpoint, hint, self.options.dial_timeout, &security) => dialled,
+                dialled = dial(&endpoint, hint, (self.options.dial_timeout, &round_trip), &security) => dialled,
                 () = self.hint_changed(id, hint) => {
                     self.wait_for_turn().await;
                     continue;
@@ -279,6 +279,7 @@ impl Members {
     pub(super) async fn watch(&self) {
         let mut denied_rounds = 0;
         loop {
+            self.thaws.tick();
             sleep(jittered(ROUND)).await;
             denied_rounds = if self.is_locked_out() { denied_rounds + 1 } else { 0 };
             for session in self.expired(denied_rounds > DENIED_ROUNDS) {

@@ -17,7 +17,7 @@ pub struct Options {
     /// The default, 10,001 ms, stands for no choice: a session without contact then keeps each job
     /// until its TTR ends. If its process ends, that is an ordinary lease.
     pub lease: Duration,
-    /// The timeout for connecting to a member. At least 1 ms; 1 s by default.
+    /// The timeout for connecting to a member, besides the measured round trips. At least 1 ms; 1 s by default.
     pub dial_timeout: Duration,
     /// Fail over after this long without a response, if another member is reachable. At least
     /// 10 ms; 500 ms by default.

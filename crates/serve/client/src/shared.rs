@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
-use beanpole_system::clock::{Clock as _, SystemClock};
+use beanpole_system::clock::{Clock as _, SystemClock, since_boot};
 use beanpole_system::{random, task};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -151,6 +151,7 @@ impl SharedSession {
         state.attachment = Some(Attachment {
             trunk: Arc::clone(trunk),
             channel,
+            began_at: since_boot(),
             is_asking: true,
             is_introduced: false,
         });
@@ -227,6 +228,13 @@ impl SharedSession {
             return;
         }
         if matches!(frame, MemberFrame::Lapsed { .. }) && state.survive_lapse(trunk) {
+            return self.find_another(&mut state, members);
+        }
+        let is_outdated = |it: &Attachment| members.thaws.may_have_outdated(it.began_at);
+        let brings_job = matches!(&frame, MemberFrame::Reply { payload, .. } if payload.starts_with(b"RESERVED "));
+        if brings_job && state.attachment.as_ref().is_some_and(is_outdated) {
+            // When the session resumes, a member says whether it still has that job.
+            state.core.doubt_reservation();
             return self.find_another(&mut state, members);
         }
         if state.core.is_inquiring()

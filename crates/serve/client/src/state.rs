@@ -22,6 +22,7 @@ use super::order::{Order, Unconfirmed};
 use super::reports::Reports;
 use super::reservation::Reservation;
 use super::security::Security;
+use super::thaws::Thaws;
 use crate::Stream;
 
 /// The members of a cluster, as a client sees them.
@@ -50,6 +51,7 @@ pub(super) struct Members {
     /// See [`Client::cut_off_by_tls`](crate::Client::cut_off_by_tls).
     pub(super) cut_off_by_tls: Notify,
     pub(super) outage: Arc<Outage>,
+    pub(super) thaws: Thaws,
     /// Only a proxy makes reports.
     pub(super) reports: Option<Mutex<Reports>>,
 }
@@ -208,6 +210,8 @@ pub(super) struct Proxy {
 pub(super) struct Attachment {
     pub(super) trunk: Arc<Trunk>,
     pub(super) channel: ChannelNumber,
+    /// The boot time at which it began.
+    pub(super) began_at: Duration,
     /// The member has not said yet whether it carries it.
     pub(super) is_asking: bool,
     /// The member has been told the address of the worker.

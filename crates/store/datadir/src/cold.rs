@@ -76,6 +76,11 @@ impl Evictor {
         (hot_bytes_max / EVICTED_SHARE).max(1)
     }
 
+    /// The memory that jobs may have now before they are evicted, bytes.
+    pub(crate) fn allowance(&self) -> u64 {
+        self.memory.scarcity.cap(self.hot_bytes_max)
+    }
+
     /// How far run files are written.
     pub(crate) fn writes(&self) -> RunWrites {
         self.writes
@@ -87,7 +92,7 @@ impl Evictor {
         let waiting = self.runs.with(|set| set.sealed_runs());
         self.writes.written += self.writes.waiting.saturating_sub(waiting) as u64;
         self.writes.waiting = waiting;
-        let evictable_max = self.memory.scarcity.cap(self.hot_bytes_max);
+        let evictable_max = self.allowance();
         let evicted_bytes = Self::share(evictable_max).min(EVICTED_BYTES_MAX);
         let hot_bytes_max = self.hot_bytes_max.saturating_sub(self.memory.squeeze());
         let is_much = queue.hot_bytes() + queue.table_bytes() > hot_bytes_max

@@ -53,6 +53,15 @@ pub struct LoadedSnapshot {
     pub source: Arc<SnapshotSource>,
 }
 
+/// What a member that refuses entries can take instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct LeanRequest {
+    /// The last entry of its log.
+    pub last: u64,
+    /// The length of the file into which it can receive a checkpoint.
+    pub file_bytes: u64,
+}
+
 /// An entry between two of its steps.
 pub(crate) struct Unfinished {
     pub(crate) applying: Applying,
@@ -71,6 +80,8 @@ pub struct SharedState {
     pub(crate) compaction_failure: Mutex<Option<String>>,
     /// Why a snapshot did not fit, and the entry that was applied then.
     pub(crate) snapshot_shortage: Mutex<Option<(String, Option<EntryId>)>>,
+    /// The last request of a full member that the upkeep has not seen.
+    pub(crate) lean_request: Mutex<Option<LeanRequest>>,
     state: Mutex<State>,
     memory: Arc<Memory>,
     /// See [`want_checkpoint`](Self::want_checkpoint).
@@ -144,6 +155,7 @@ impl SharedState {
             run_failure: Mutex::default(),
             compaction_failure: Mutex::default(),
             snapshot_shortage: Mutex::default(),
+            lean_request: Mutex::default(),
             state: Mutex::new(state),
             memory,
             wanted_checkpoint: AtomicU64::new(0),
@@ -182,6 +194,11 @@ impl SharedState {
     /// is one.
     pub fn want_checkpoint(&self, index: u64) {
         self.wanted_checkpoint.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Has the upkeep work towards a checkpoint that another member can receive on its full disk.
+    pub fn want_lean_checkpoint(&self, request: LeanRequest) {
+        *self.lean_request.lock() = Some(request);
     }
 
     /// The last entry that the next checkpoint must have; 0 if none is wanted.

@@ -122,6 +122,10 @@ async fn keep_log_short<H: Host>(
         state.rounds.next().await;
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
+        let lean_request = state.lean_request.lock().take();
+        if let Some(request) = lean_request {
+            checkpointer.serve_lean(request, state, host).await;
+        }
         let (ops, log_bytes) = (state.lock().applied_ops, space.wal.state().bytes_written);
         checkpointer.pacing.count(ops, log_bytes, since_boot());
         let due = checkpointer.due(state, space);

@@ -171,4 +171,14 @@ bugs! {
         "a draining agent exits while a worker holds a job";
     SentPutRefused, "sent-put-refused", "Q15",
         "an agent refuses a put with `DRAINING` although it has sent it";
+
+    // Sick members and slow clusters.
+    FixedPatience, "fixed-patience", "Q14",
+        "no wait follows the measured round trips and commits";
+    HeartbeatsSuffice, "heartbeats-suffice", "Q14",
+        "a leader stays while its heartbeats arrive, although it commits nothing";
+    FarMemberPrompt, "far-member-prompt", "Q14",
+        "a member that is far from the others asks for votes as soon as a near one";
+    TakesEverything, "takes-everything", "Q10, Q14",
+        "a follower accepts entries that it cannot store";
 }

@@ -1,6 +1,6 @@
 //! What a member remembers about problems, so that metrics and live views need to ask nobody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use beanpole_protocol::admin::Findings;
@@ -10,6 +10,11 @@ const SYNCS_MIN: u64 = 100;
 
 /// If fewer of them were slow, a high mean comes from a stall that is over.
 const SLOW_PERCENT_MIN: u64 = 5;
+
+/// A disk that has just become slow shows sooner: nearly all fsyncs of the last rounds are slow, and there are enough of them.
+const SUDDEN_ROUNDS: usize = 3;
+const SUDDEN_SYNCS_MIN: u64 = 8;
+const SUDDEN_PERCENT_MIN: u64 = 80;
 
 #[derive(Default)]
 pub(crate) struct KnownFindings {
@@ -36,9 +41,18 @@ pub(super) struct RecentSyncs {
     current: SyncTotals,
     /// The total of slow fsyncs at the last call of `advance`.
     slow: u64,
+    /// The totals at the last rounds, oldest first.
+    rounds: VecDeque<SyncTotals>,
 }
 
 impl RecentSyncs {
+    pub(super) fn note_round(&mut self, now: SyncTotals) {
+        if self.rounds.len() == SUDDEN_ROUNDS {
+            self.rounds.pop_front();
+        }
+        self.rounds.push_back(now);
+    }
+
     /// Begins a new period, if the current one has enough fsyncs. If none was slow since the last call, both periods are
     /// forgotten, because a quiet cluster would never replace them.
     pub(super) fn advance(&mut self, now: SyncTotals) {
@@ -50,10 +64,15 @@ impl RecentSyncs {
     }
 
     pub(super) fn mean_if_often_slow(&self, now: SyncTotals) -> Option<Duration> {
-        let count = now.count.saturating_sub(self.previous.count);
-        let slow = now.slow.saturating_sub(self.previous.slow);
-        (count >= SYNCS_MIN && slow * 100 >= count * SLOW_PERCENT_MIN)
-            .then(|| now.time.saturating_sub(self.previous.time).div_f64(count as f64))
+        let mean_since = |then: &SyncTotals, count_min: u64, percent_min: u64| {
+            let (count, slow) =
+                (now.count.saturating_sub(then.count), now.slow.saturating_sub(then.slow));
+            (count >= count_min && slow * 100 >= count * percent_min)
+                .then(|| now.time.saturating_sub(then.time).div_f64(count as f64))
+        };
+        let sudden =
+            self.rounds.front().and_then(|it| mean_since(it, SUDDEN_SYNCS_MIN, SUDDEN_PERCENT_MIN));
+        sudden.or_else(|| mean_since(&self.previous, SYNCS_MIN, SLOW_PERCENT_MIN))
     }
 }
 
@@ -77,6 +96,18 @@ mod tests {
     fn the_mean_follows_a_disk_that_becomes_slow_and_recovers() {
         let periods = [(0, 99, 500), (1_000_000, 0, 0), (0, 100, 500), (100, 0, 0)];
         assert_eq!(means(periods), [None, None, Some(500), None]);
+    }
+
+    #[test]
+    fn a_disk_that_has_just_become_slow_shows_after_a_few_fsyncs() {
+        let mut syncs = RecentSyncs::default();
+        let after =
+            |slow| SyncTotals { count: 1_000_000 + slow, slow, time: Duration::from_secs(slow) };
+        syncs.note_round(after(0));
+        assert_eq!(
+            [7, 8].map(|slow| syncs.mean_if_often_slow(after(slow))),
+            [None, Some(Duration::from_secs(1))]
+        );
     }
 
     #[test]

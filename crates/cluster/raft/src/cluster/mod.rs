@@ -16,6 +16,7 @@ mod delegate;
 mod known_findings;
 mod liveness;
 mod membership;
+mod patience;
 mod refusal;
 mod repair;
 mod repair_state;
@@ -39,7 +40,7 @@ pub(super) use rpc::network::Network;
 pub(super) use shared::Cluster;
 
 use self::admin::{findings, schedules};
-use self::liveness::{incarnations, pinger, probes, ticker};
+use self::liveness::{campaign, incarnations, pinger, probes, ticker};
 use self::membership::level;
 use self::rpc::{forwarder, inbound};
 use beanpole_link::MemberPort;
@@ -52,6 +53,7 @@ impl Cluster {
         let mut tasks = vec![
             task::spawn(ticker::run(Arc::clone(self))),
             task::spawn(ticker::catch_up(Arc::clone(self))),
+            task::spawn(campaign::run(Arc::clone(self))),
             task::spawn(pinger::run(Arc::clone(self))),
             task::spawn(pinger::notice_removal(Arc::clone(self))),
             task::spawn(forwarder::run(Arc::clone(self))),

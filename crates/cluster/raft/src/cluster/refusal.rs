@@ -10,9 +10,6 @@ use beanpole_link as link;
 use beanpole_protocol::admin::{RefusalKind, Reply};
 use beanpole_queue::LIMIT_MAX;
 
-/// How long to wait for a new leader to establish contact with the other members.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// The interval at which a condition is polled.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 

@@ -24,19 +24,20 @@ use super::repair_state::RepairState;
 use beanpole_coordination::applied_indexes::AppliedIndexes;
 use beanpole_coordination::clock::LogicalClock;
 use beanpole_coordination::crowding::Crowding;
-use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::elections::Elections;
 use beanpole_coordination::failure_detector::{FailureDetector, Liveness};
 use beanpole_coordination::inbox::Inbox;
 use beanpole_coordination::incarnation::OwnIncarnation;
+use beanpole_coordination::intake::Intake;
 use beanpole_coordination::leadership::Leadership;
-use beanpole_coordination::lease::Lease;
+use beanpole_coordination::lease::{Lease, TICK};
 use beanpole_coordination::outbox::Outbox;
+use beanpole_coordination::progress::Standing;
 use beanpole_coordination::quorum_space::SpaceReports;
 use beanpole_coordination::reachability::Reachability;
 use beanpole_coordination::rollbacks::Rollbacks;
 use beanpole_coordination::timer_room::TimerRoom;
-use beanpole_coordination::timing::Timing;
+use beanpole_coordination::timing::{Pace, Timing};
 use beanpole_coordination::versions::MemberInfo;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
@@ -93,13 +94,13 @@ pub(crate) struct Cluster {
     pub(crate) store: Arc<Store>,
     pub(crate) repair: RepairState,
     pub(crate) shortages: Shortages,
+    pub(crate) intake: Mutex<Intake>,
     pub(crate) known: Mutex<KnownFindings>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,
     pub(crate) elections: Elections,
-    /// Read-locked while a vote is being persisted. The ticker needs this because openraft's
-    /// metrics show the old term until then.
-    pub(crate) voting: tokio::sync::RwLock<()>,
+    /// Notified when this member should ask for votes.
+    pub(crate) want_campaign: Notify,
     pub(crate) failure_detector: FailureDetector,
     pub(crate) applied_indexes: AppliedIndexes,
     pub(crate) metrics: Mutex<Metrics>,
@@ -118,8 +119,8 @@ pub(crate) struct Cluster {
     pub(crate) pinging: Mutex<Option<Pinging>>,
     /// Notified when a heartbeat has made the next ping unnecessary.
     pub(crate) ping_carried: Notify,
-    /// The health of the disk as of the last beat.
-    pub(crate) disk_health: Mutex<DiskHealth>,
+    /// The verdict of the last beat.
+    pub(crate) standing: Mutex<Standing>,
     /// Notified when the lease is suspect, so that this member must catch up before it replies
     /// again.
     pub(crate) want_catch_up: Notify,
@@ -214,15 +215,42 @@ impl Cluster {
         leading(&self.raft).is_some()
     }
 
-    /// True if this member leads, and a quorum has acknowledged it within the election timeout.
+    /// The last entry that the cluster is known to have committed. This member may lack it.
+    pub(super) fn committed_index(&self) -> u64 {
+        self.with_metrics(|metrics| metrics.cluster_committed.map_or(0, |it| it.index))
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        *self.standing.lock()
+    }
+
+    pub(crate) fn pace(&self) -> Pace {
+        self.standing().pace
+    }
+
+    /// True if this member leads, a quorum has acknowledged that recently, and its entries get committed.
     pub(crate) fn leads_a_majority(&self) -> bool {
-        let Ok(leader) = self.raft.as_leader() else { return false };
-        if !self.leads() {
-            return false;
+        self.quorum_silence().is_some()
+    }
+
+    /// The tick from which this leader renews a lease that was requested at `tick`; `None` if it renews none.
+    ///
+    /// Its patience with the quorum follows the round trips, but a lease is a promise. It begins at most `election_max` after the
+    /// last acknowledged heartbeat, so that a new leader knows when it ends.
+    pub(crate) fn lease_start(&self, tick: u64) -> Option<u64> {
+        let excess = self.quorum_silence()?.saturating_sub(self.timing.election_max);
+        Some(tick.saturating_sub(excess.as_nanos().div_ceil(TICK.as_nanos()) as u64))
+    }
+
+    /// If [`Self::leads_a_majority`], the time since the last heartbeat that a quorum has acknowledged.
+    fn quorum_silence(&self) -> Option<Duration> {
+        let leader = self.raft.as_leader().ok().filter(|_| self.leads())?;
+        if self.voter_count() == 1 {
+            return Some(Duration::ZERO);
         }
-        let alone = self.voter_count() == 1;
-        let acked = leader.last_quorum_acked();
-        alone || acked.is_some_and(|acked| acked.elapsed() < self.timing.election_max)
+        let (silence, standing) = (leader.last_quorum_acked()?.elapsed(), self.standing());
+        (silence < self.timing.silence_max(standing.pace) && !standing.is_stalled)
+            .then_some(silence)
     }
 
     /// Tells the process to exit. Only the first `reason` is kept.

@@ -51,9 +51,17 @@ impl SessionCore {
         self.entries.iter().any(Entry::is_in_doubt)
     }
 
-    /// Replaces the lapsed session of a producer by a new one with the same tube. Returns false if it is no producer's.
+    /// Notes that the reply to a reserve was ignored, because its reservation may have ended.
+    pub(crate) fn doubt_reservation(&mut self) {
+        self.is_reservation_in_doubt = true;
+    }
+
+    /// Replaces a lapsed session by a new one with the same tubes. Returns false unless it is a producer's, or that of a worker
+    /// which holds no job, and whose reserve has to be repeated.
     pub(crate) fn renew(&mut self, token: Token) -> bool {
-        let Some(tubes) = self.tubes.as_ref().filter(|_| !self.is_worker && !self.is_closing)
+        let is_waiting = self.is_reservation_in_doubt && self.held.is_empty();
+        let Some(tubes) =
+            self.tubes.as_ref().filter(|_| (!self.is_worker || is_waiting) && !self.is_closing)
         else {
             return false;
         };
@@ -68,6 +76,7 @@ impl SessionCore {
         *self = Self {
             entries,
             tubes: Some(Box::new(tubes.renewed())),
+            is_worker: self.is_worker,
             key: self.key.take(),
             input: if self.input == Input::Open { Input::Open } else { Input::Ended },
             has_withdrawn_puts: self.has_withdrawn_puts,

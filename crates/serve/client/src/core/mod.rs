@@ -81,6 +81,8 @@ pub(super) struct SessionCore {
     is_inquiring: bool,
     /// It has watched or reserved, so a new session cannot take its place. Only a proxy's session tracks that.
     is_worker: bool,
+    /// It has ignored a job that arrived during a freeze.
+    is_reservation_in_doubt: bool,
     has_withdrawn_puts: bool,
 }
 
@@ -202,6 +204,7 @@ impl SessionCore {
             unreceived: None,
             is_inquiring: false,
             is_worker: false,
+            is_reservation_in_doubt: false,
             has_withdrawn_puts: false,
         }
     }

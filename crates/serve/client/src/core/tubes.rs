@@ -49,10 +49,14 @@ impl Tubes {
         }
     }
 
-    /// The tubes of a new session that takes the place of this producer's.
+    /// The tubes of a new session that takes the place of this one. They are restored when a command depends on them.
     pub(super) fn renewed(&self) -> Self {
         let mut tubes = Self::new();
         tubes.assume(&Topic::Use(self.used.clone()));
+        if self.watched != tubes.watched {
+            tubes.unignored = std::mem::replace(&mut tubes.watched, self.watched.clone());
+            tubes.watch_refusal = Some(written(&Reply::InternalError));
+        }
         tubes
     }
 

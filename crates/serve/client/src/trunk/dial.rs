@@ -14,12 +14,14 @@ use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
 };
 use bytes::BytesMut;
+use parking_lot::Mutex;
 #[cfg(feature = "tls")]
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::super::security::Security;
 use crate::Stream;
+use beanpole_system::clock::since_boot;
 use beanpole_system::connect_error::vagueness;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::{ALERT_BYTE, Socket};
@@ -30,6 +32,10 @@ const UNSENT_BYTES_MAX: usize = 128 << 10;
 
 /// The head start of each address of a name, as RFC 8305 recommends.
 const STAGGER: Duration = Duration::from_millis(250);
+
+/// The round trips that a dial may take, with TLS and a token, and the longest that counts.
+const ROUND_TRIPS_MAX: u32 = 6;
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
 /// A member that carries sessions.
 #[derive(Debug)]
@@ -115,13 +121,15 @@ impl Hint {
     }
 }
 
-/// Connects to the member at `endpoint`, within `limit`.
+/// Connects to the member at `endpoint`, within `limit` and the round trips that this takes. It measures the `round_trip`
+/// for the next attempt.
 pub(crate) async fn dial(
     endpoint: &Endpoint,
     hint: Option<Hint>,
-    limit: Duration,
+    (limit, round_trip): (Duration, &Mutex<Duration>),
     security: &Security,
 ) -> Result<Dialled, DialError> {
+    let limit = limit + round_trip.lock().min(ROUND_TRIP_MAX) * ROUND_TRIPS_MAX;
     let is_handshaking = AtomicBool::new(false);
     if let Some(path) = endpoint.name().strip_prefix("unix:") {
         let connect = || async { Ok(Socket::connect_unix(path.as_ref()).await?.into()) };
@@ -130,7 +138,7 @@ pub(crate) async fn dial(
     hint.inspect(|hint| endpoint.suggest(hint.ip));
     let attempt = |socket| {
         let is_unverified = endpoint.is_only_suggested(socket);
-        let dialling = dial_socket(endpoint.name(), socket, security, &is_handshaking);
+        let dialling = dial_socket(endpoint.name(), socket, security, &is_handshaking, round_trip);
         async move {
             match dialling.await {
                 dialled if !is_unverified => dialled,
@@ -160,9 +168,12 @@ async fn dial_socket(
     socket: SocketAddr,
     security: &Security,
     is_handshaking: &AtomicBool,
+    round_trip: &Mutex<Duration>,
 ) -> Result<Dialled, DialError> {
     let connect = || async {
+        let began = since_boot();
         let stream = Socket::connect(socket).await?;
+        *round_trip.lock() = since_boot().saturating_sub(began);
         stream.options().map_or(Ok(()), |it| it.set_send_buffer_size(UNSENT_BYTES_MAX))?;
         is_handshaking.store(true, Ordering::Relaxed);
         let secured = security.secure(stream.into(), address).await;

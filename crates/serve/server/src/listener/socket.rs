@@ -208,7 +208,6 @@ async fn accept(listener: &Listener) -> io::Result<net::Socket> {
         // On a Unix socket, the client's own buffer limits the other direction.
         if matches!(listener, Listener::Tcp(_)) {
             options.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
-            options.set_keepalive(true)?;
         }
     }
     Ok(socket)

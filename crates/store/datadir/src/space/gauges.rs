@@ -75,6 +75,8 @@ pub(crate) struct OwnedSpace {
     /// The most that a waiting put adds to the need, and the longest body of any put, since the keeper's last round.
     waiting_bytes: AtomicU64,
     longest_body: AtomicU64,
+    /// Entries of the leader wait for space, since the keeper's last round.
+    has_waiting_entries: AtomicBool,
     /// A put was refused since the last measurement, and before it.
     has_refused: AtomicBool,
     had_refused: AtomicBool,
@@ -89,11 +91,13 @@ pub(crate) struct OwnedSpace {
 }
 
 /// Whether there is space for new jobs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Room {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Room {
+    /// The owned files cover them.
     Owned,
     /// The keeper allocates it, or checkpoints free it.
     Growing,
+    /// There is too little free space.
     Missing,
 }
 
@@ -110,6 +114,7 @@ impl OwnedSpace {
             evicted_before: AtomicU64::new(0),
             waiting_bytes: AtomicU64::new(0),
             longest_body: AtomicU64::new(0),
+            has_waiting_entries: AtomicBool::new(false),
             has_refused: AtomicBool::new(false),
             had_refused: AtomicBool::new(false),
             reported_until: AtomicU64::new(0),
@@ -169,6 +174,16 @@ impl OwnedSpace {
         (self.waiting_bytes.swap(0, Relaxed), self.longest_body.swap(0, Relaxed))
     }
 
+    /// What the keeper has to leave free in its next round, bytes. Puts that another member has admitted may take half of
+    /// the minimum, because members whose disks fill together do not reach it at the same put.
+    pub(super) fn take_free_min(&self) -> u64 {
+        if self.has_waiting_entries.swap(false, Relaxed) {
+            self.free_min / 2
+        } else {
+            self.free_min
+        }
+    }
+
     /// The length of a segment that fits an entry with a body of `body_bytes`.
     pub(super) fn segment_for(&self, body_bytes: u64) -> u64 {
         body_bytes + BATCH_BYTES_MAX.min(self.unit / 2)
@@ -222,6 +237,28 @@ impl OwnedSpace {
         if std::mem::replace(&mut *self.due.lock(), due).give_back != due.give_back {
             self.wanted.notify_one();
         }
+    }
+
+    /// Like [`Self::room`], for replicated entries of `bytes` in all. Their `longest` body needs a file of the log too.
+    fn room_for_entries(&self, bytes: u64, longest: u64) -> Room {
+        let (measured, need) = (self.measured(), self.need() + bytes);
+        let available = measured.free_for_new_files().saturating_sub(self.free_min / 2);
+        let segment = self.segment_for(longest);
+        if segment > measured.log.file_bytes.max(available) {
+            return Room::Missing;
+        }
+        if need <= measured.capacity {
+            return Room::Owned;
+        }
+        self.waiting_bytes.fetch_max(bytes, Relaxed);
+        self.has_waiting_entries.store(true, Relaxed);
+        // Two files have to cover the need.
+        if need > measured.potential && 2 * (need - measured.capacity) > available {
+            self.has_refused.store(true, Relaxed);
+            return Room::Missing;
+        }
+        self.wanted.notify_one();
+        Room::Growing
     }
 
     /// Judges jobs with bodies of these lengths, and has the keeper stay ahead of them.
@@ -282,6 +319,27 @@ impl StorageGauges {
     /// True if the space for these jobs is still being allocated or freed.
     pub fn awaits_space(&self, bodies: &[u64]) -> bool {
         self.space.as_ref().is_some_and(|space| space.room(bodies) == Room::Growing)
+    }
+
+    /// Whether the owned files cover replicated entries of `bytes` in all, whose `longest` body has that length.
+    pub fn room_for_entries(&self, bytes: u64, longest: u64) -> Room {
+        self.space.as_ref().map_or(Room::Owned, |space| space.room_for_entries(bytes, longest))
+    }
+
+    /// True if the log is in its last file.
+    pub fn is_log_full(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.wal.is_full())
+    }
+
+    /// True if a checkpoint may not fit into the owned files.
+    pub fn is_outgrown(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.need() > space.measured().capacity)
+    }
+
+    /// The largest checkpoint that an owned file could receive, bytes.
+    pub fn spare_bytes(&self) -> u64 {
+        let longest = |space: &Arc<OwnedSpace>| space.measured().files.spares.into_iter().max();
+        self.space.as_ref().and_then(longest).unwrap_or(0)
     }
 
     /// True if commands that change a job without deleting it must be refused. An evicted job comes back into memory for

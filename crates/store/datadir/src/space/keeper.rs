@@ -180,7 +180,7 @@ impl Keeper {
                 total_bytes: space.log_need(),
                 is_frugal: space.is_short() || space.due().give_back,
             },
-            free_min: space.free_min,
+            free_min: space.take_free_min(),
             may_grow: self.lent_at.is_none(),
         }
     }

@@ -128,6 +128,15 @@ impl Wal {
     /// # Panics
     /// When the vote is longer than [`SMALL_BYTES_MAX`].
     pub fn save_vote(&self, vote: Bytes, done: Done) {
+        self.push_vote(vote, Some(done));
+    }
+
+    /// Like [`Self::save_vote`], for a change that may be lost together with all later records. It causes no sync of its own.
+    pub fn amend_vote(&self, vote: Bytes) {
+        self.push_vote(vote, None);
+    }
+
+    fn push_vote(&self, vote: Bytes, done: Option<Done>) {
         assert!(vote.len() <= SMALL_BYTES_MAX, "a vote of {} bytes", vote.len());
         self.shared.queue.push(Op::Vote { vote, done });
     }

@@ -13,7 +13,7 @@ use beanpole_system::worker::Signal;
 /// An operation on the log.
 pub(super) enum Op {
     Append { entries: Vec<(EntryId, Arc<dyn Payload>)>, done: Done },
-    Vote { vote: Bytes, done: Done },
+    Vote { vote: Bytes, done: Option<Done> },
     Truncate { last: Option<EntryId> },
     Purge { upto: EntryId },
     Sync { done: Done },

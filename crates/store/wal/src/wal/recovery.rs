@@ -64,7 +64,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     survey.recycle_others(shared, &chain)?;
     if let Some(vote) = replay.tail.vote.clone().filter(|_| !replay.is_vote_repeated) {
         // The first write of the last segment was torn, and a purge may remove the older ones.
-        shared.queue.push(Op::Vote { vote, done: Box::new(|| {}) });
+        shared.queue.push(Op::Vote { vote, done: Some(Box::new(|| {})) });
     }
     if let Some(upto) = replay.tail.purged.filter(|_| replay.lacks_purge) {
         // Without the record, the next start would take the gap before the next entry for damage.

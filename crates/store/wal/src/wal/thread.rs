@@ -219,8 +219,8 @@ impl Log {
             }
             Op::Vote { vote, done } => {
                 self.until_room(|writer| writer.push_vote(&vote)).await?;
-                self.group.has_vote = true;
-                self.dones.push(done);
+                self.group.has_vote |= done.is_some();
+                self.dones.extend(done);
             }
             Op::Sync { done } => {
                 self.group.must_sync = true;

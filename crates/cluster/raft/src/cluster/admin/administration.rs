@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
+use crate::cluster::refusal::{POLL, Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_admin;
 use beanpole_link::{Caller, Purpose};
@@ -181,13 +181,22 @@ impl Cluster {
             // timeout.
             Request::Status => {
                 let asked = self.links.ask((leader, &address), Purpose::Control, kind::ADMIN, body);
-                timeout(STATUS_TIMEOUT, asked).await.ok().flatten()
+                timeout(STATUS_TIMEOUT + self.pace().round_trip * 2, asked).await.ok().flatten()
             }
             _ => {
                 self.require_floor()?;
                 let dialled = self.links.dial(leader, &address, Purpose::Control).await;
                 let link = dialled.map_err(|_| Refusal::LeaderSilent(leader))?;
-                Caller::new(link).call(kind::ADMIN, &body, REQUEST_LIMIT).await.ok()
+                let mut caller = Caller::new(link);
+                // A frozen leader never answers. One that hands over for this request answers soon after.
+                let deposed = async {
+                    self.leader_changed(leader).await;
+                    tokio::time::sleep(self.leader_limit()).await;
+                };
+                tokio::select! {
+                    answer = caller.call(kind::ADMIN, &body, REQUEST_LIMIT) => answer.ok(),
+                    () = deposed => None,
+                }
             }
         };
         let answer = answer.ok_or_else(silent)?;
@@ -206,7 +215,7 @@ impl Cluster {
 
     async fn change_members(&self, request: &Request) -> Result<Reply, Refusal> {
         // A new leader may not have had contact with the others yet.
-        until(LEADER_TIMEOUT, || !self.leads() || self.leads_a_majority()).await;
+        until(self.leader_limit(), || !self.leads() || self.leads_a_majority()).await;
         if !self.leads_a_majority() {
             return Err(match self.leads() {
                 true => Refusal::NoMajority(self.member()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::cluster::refusal::{Refusal, until};
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::early::Scope;
 use beanpole_datadir::DataFile;
@@ -44,7 +44,7 @@ impl Cluster {
             self.verify_newest().await
         })
         .await;
-        let is_full = *self.disk_health.lock() == DiskHealth::Full;
+        let is_full = self.standing().disk == DiskHealth::Full;
         let failure = self
             .store
             .state
@@ -91,7 +91,7 @@ impl Cluster {
     /// The index that covers every acknowledged change, and whether a quorum confirmed it. Without
     /// a quorum, `is_stale` permits the local applied index instead.
     async fn needed_index(&self, is_stale: bool) -> Result<(u64, bool), Refusal> {
-        match timeout(LEADER_TIMEOUT, self.read_index(Scope::NOTHING)).await {
+        match timeout(self.leader_limit(), self.read_index(Scope::NOTHING)).await {
             Ok(index) => Ok((index, true)),
             Err(_) if !self.replica.is_open() => Err(Refusal::Request(UNREPLAYED.to_owned())),
             Err(_) if is_stale => Ok((self.replica.applied_index(), false)),

@@ -16,6 +16,7 @@ use crate::cluster::Cluster;
 use crate::cluster::known_findings::SyncTotals;
 use crate::cluster::rpc::messages::kind;
 use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::progress::Standing;
 use beanpole_link::{Caller, DialError, Purpose};
 use beanpole_protocol::admin::{
     Findings, PHASE_NO_MAJORITY, PHASE_SERVING, Problem, ProblemKind, Reply, Request, ShareRequest,
@@ -47,8 +48,10 @@ pub struct MemberHealth {
     pub run_failure: Option<String>,
     /// Why it cannot compact its run files.
     pub compaction_failure: Option<String>,
-    /// It serves no clients for lack of a quorum.
+    /// It serves no clients for lack of a quorum, rather than because of its own disk or link.
     pub lacks_quorum: bool,
+    /// The leader whose heartbeats arrive, although entries, ops or leases do not.
+    pub half_connected_leader: Option<u64>,
     /// Why the level keeps it from serving.
     pub floor_obstacle: Option<String>,
     /// On the leader, the members that have lost acknowledged entries.
@@ -67,6 +70,8 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     loop {
         for _ in 0..SYNC_ROUNDS {
             sleep(ROUND).await;
+            let totals = cluster.sync_totals();
+            cluster.known.lock().syncs.note_round(totals);
             let have_all_answered = cluster.collect_findings().await;
             if !have_all_answered || cluster.has_bad_links() || cluster.link_failures() > failures {
                 cluster.test_links().await;
@@ -130,7 +135,8 @@ impl Cluster {
         let (state, totals) = (&self.store.state, self.sync_totals());
         let mean_sync = self.known.lock().syncs.mean_if_often_slow(totals);
         let others = self.others().into_iter().map(|(member, _)| member);
-        let disk = *self.disk_health.lock();
+        let Standing { disk, is_unserved, .. } = self.standing();
+        let is_own_fault = is_unserved || disk == DiskHealth::Full && self.leadership.has_leader();
         MemberHealth {
             disk,
             slow_sync: mean_sync.filter(|mean| *mean > SLOW_SYNC),
@@ -138,7 +144,11 @@ impl Cluster {
             checkpoint_obstacle: state.checkpoint_obstacle(),
             run_failure: state.run_failure(),
             compaction_failure: state.compaction_failure(),
-            lacks_quorum: self.phase() == PHASE_NO_MAJORITY,
+            lacks_quorum: self.phase() == PHASE_NO_MAJORITY && !is_own_fault,
+            half_connected_leader: self
+                .other_leader()
+                .filter(|_| is_unserved)
+                .map(|(leader, _)| leader),
             floor_obstacle: self.floor_obstacle(),
             rolled_back: others.filter(|it| self.leads() && self.rollbacks.contains(*it)).collect(),
             timer_lateness: self.timer_lateness(),

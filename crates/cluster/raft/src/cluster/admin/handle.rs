@@ -12,8 +12,7 @@ use super::findings::MemberHealth;
 use super::report::MemberFigures;
 use crate::cluster::Cluster;
 use crate::cluster::delegate::Delegate;
-use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
-use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::cluster::refusal::{Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_frame;
 use crate::tube_times::TubeTimes;
@@ -80,6 +79,11 @@ impl Administration {
     /// The members, with every set of voters whose majority is needed now.
     pub fn roster_in_force(&self) -> Roster {
         self.cluster.roster_in_force()
+    }
+
+    /// Whether `member` is known to run: it is this one, or has a link to it.
+    pub fn is_running(&self, member: u64) -> bool {
+        member == self.cluster.member() || self.cluster.reachability.is_linked(member)
     }
 
     /// The voters of the newest membership.
@@ -308,7 +312,7 @@ impl Administration {
     /// change that finds nothing to do writes no entry, so without this check a deposed leader
     /// would report success from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
-        self.cluster.require_applied(LEADER_TIMEOUT).await
+        self.cluster.require_applied(self.cluster.leader_limit()).await
     }
 
     /// Replicates a change, and returns its outcome once it is applied here. If there is a precondition, the log
@@ -336,10 +340,16 @@ impl Administration {
         self.cluster.require_level(&part)?;
         let changed = async {
             // A new leader's inbox stays closed until it has taken over.
-            while until(LEADER_TIMEOUT, || self.cluster.inbox.push_own(part.clone())).await {
+            while until(self.cluster.leader_limit(), || self.cluster.inbox.push_own(part.clone()))
+                .await
+            {
                 self.cluster.outbox.wake();
                 // The part is lost if openraft rejects its entry, for example without a quorum.
-                let limit = if is_once { CHANGE_TIMEOUT } else { PROPOSED_AGAIN_AFTER };
+                let limit = if is_once {
+                    self.cluster.change_limit()
+                } else {
+                    self.cluster.proposal_limit()
+                };
                 match timeout(limit, &mut outcome).await {
                     Ok(Ok(outcome)) => return Ok(outcome),
                     Err(_) if !is_once => {}
@@ -349,7 +359,9 @@ impl Administration {
             Err(Refusal::Moved)
         };
         let refusal = if is_once { Refusal::Uncertain } else { Refusal::TimedOut("the change") };
-        timeout(CHANGE_TIMEOUT + LEADER_TIMEOUT, changed).await.unwrap_or(Err(refusal))
+        timeout(self.cluster.change_limit() + self.cluster.leader_limit(), changed)
+            .await
+            .unwrap_or(Err(refusal))
     }
 
     /// On the leader, proposes `part` repeatedly until `is_done` returns true. `what` names the

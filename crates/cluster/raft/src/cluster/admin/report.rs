@@ -172,7 +172,7 @@ impl Cluster {
         // The lease also reads as expired right after startup, before any leader could have renewed
         // it. That is not a lost quorum.
         let is_old = self.lease.tick() > ticks(self.timing.lease);
-        let is_disk_stuck = *self.disk_health.lock() == DiskHealth::Stuck;
+        let is_disk_stuck = self.standing().disk == DiskHealth::Stuck;
         match self.lease.state() {
             _ if is_disk_stuck => PHASE_STUCK,
             LeaseState::Expired if self.replica.is_open() || is_old => PHASE_NO_MAJORITY,

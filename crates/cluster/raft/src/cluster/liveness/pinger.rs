@@ -1,8 +1,7 @@
 //! A follower's pings to the leader.
 //!
-//! A response renews this member's lease and carries the logical time. A closed link triggers an
-//! election. A refused connection also lets this member vote immediately, without waiting for the
-//! election timeout.
+//! A response renews this member's lease and carries the logical time. A refused connection shows that the
+//! leader's process is gone, so this member asks for votes and grants them without waiting for the election timeout.
 //!
 //! While all is well, the answers to heartbeats carry most pings, and the next heartbeat has the response. Only a ping on
 //! this member's own link proves that it can forward ops, so it sends one each second, and more while ops wait.
@@ -10,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::TransferLeaderRequest;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
@@ -19,9 +17,9 @@ use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, Renewal, k
 use crate::cluster::rpc::queries::ask;
 use crate::cluster::shared::{DIVERGED, Pinging, REMOVED};
 use crate::roles::Roles;
-use crate::types::Vote;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::lease::{LeaseState, TICK};
+use beanpole_coordination::progress::Lag;
 use beanpole_link::{LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_system::clock::since_boot;
 use beanpole_system::periodic;
@@ -61,12 +59,13 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
         if let Err(error) = &ended {
             tracing::debug!(leader, %error, "lost touch with the leader");
             if error.is_end_of_process() {
-                cluster.elections.lost(leader);
+                cluster.elections.lost();
             }
             // A refusal at a cached address is evidence enough: a premature election is safe,
             // unlike a premature release of jobs.
-            if error.is_refusal() && vote.leader_id.node_id == leader {
-                cluster.give_up(vote).await;
+            let is_gone = error.is_refusal() && !cluster.reachability.is_linked(leader);
+            if is_gone && vote.leader_id.node_id == leader {
+                cluster.elections.give_up(vote.leader_id.term);
             }
         }
         cluster.want_beat.notify_one();
@@ -98,25 +97,6 @@ async fn is_removed(cluster: &Cluster) -> bool {
     answers.into_iter().flatten().any(|answer| answer.is_removed)
 }
 
-impl Cluster {
-    /// Expires openraft's leader lease, during which it rejects votes for other candidates.
-    ///
-    /// The caller has found that the leader's port refuses connections. If no link from the leader
-    /// is open either, the process that was elected by `vote` is gone. After a restart it must win
-    /// a new election.
-    async fn give_up(&self, vote: Vote) {
-        let leader = vote.leader_id.node_id;
-        if self.reachability.is_linked(leader) {
-            return;
-        }
-        self.elections.give_up(vote.leader_id.term);
-        // openraft ends the leader lease early only for a leadership transfer, so simulate one. The
-        // request stays local.
-        let request = TransferLeaderRequest::new(vote, leader, None);
-        self.raft.handle_transfer_leader(request).await.ok();
-    }
-}
-
 /// Pings one leader until the link fails. Pings are pipelined, so that their rate does not depend
 /// on the round-trip time.
 async fn ping_leader(
@@ -128,8 +108,8 @@ async fn ping_leader(
         cluster.links.dial(leader, address, Purpose::Control).await?.split();
     writer.feed(kind::HELLO, 0, &messages::bytes(&cluster.info));
     writer.flush().await?;
-    let silence_max = cluster.timing.silence_max();
-    let greeting = reader.next_within(silence_max).await?.ok_or(LinkError::Closed)?;
+    let silence_max = || cluster.timing.silence_max(cluster.pace());
+    let greeting = reader.next_within(silence_max()).await?.ok_or(LinkError::Closed)?;
     if greeting.kind == kind::REFUSED {
         cluster.fail(&String::from_utf8_lossy(&greeting.body));
     }
@@ -166,7 +146,7 @@ async fn ping_leader(
         }
         pinged_at = since_boot();
         let is_link_late = silent_at.is_some();
-        if pinged_at >= *silent_at.get_or_insert(pinged_at + silence_max) {
+        if pinged_at >= *silent_at.get_or_insert(pinged_at + silence_max()) {
             return Err(LinkError::TimedOut.into());
         }
         let ping = cluster.pinging.lock().as_mut().map(|pinging| {
@@ -224,12 +204,15 @@ impl Pinging {
         let (applied, chain) = cluster.replica.digest_to_tell(self.applied);
         self.applied = cluster.replica.applied_index();
         let incarnation = cluster.incarnation.signature().incarnation;
-        // A follower's neighbor can stay for days, and must not slow down the puts of the other members.
-        let is_overfull = cluster.replica.memory().is_over_budget();
+        let standing = cluster.standing();
+        // A follower's neighbor can stay for days, and must not slow down the puts of the other members. Nor must a member that
+        // has fallen behind.
+        let is_overfull = cluster.replica.memory().is_over_budget() && cluster.lease.keeps_up();
         // Commands would block here, while other members could serve the clients. They could not if all disks are stuck.
-        let disk = *cluster.disk_health.lock();
         let others_commit = self.applied > cluster.log.synced_index();
-        let declines_lease = disk == DiskHealth::Full || disk == DiskHealth::Stuck && others_commit;
+        let declines_lease = standing.disk == DiskHealth::Full
+            || standing.disk == DiskHealth::Stuck && others_commit
+            || standing.lag == Lag::Lost && cluster.replica.is_open();
         let sent = cluster.lease.tick();
         if declines_lease {
             if !std::mem::replace(&mut self.is_declining, true) {
@@ -246,7 +229,9 @@ impl Pinging {
 
     /// Notes that a leader with a quorum has received the ping of the tick `sent`.
     fn renew(&self, cluster: &Cluster, sent: u64) {
-        cluster.elections.heard(cluster.lease.tick());
+        // The leader may have been elected again since the link was opened.
+        let vote = cluster.log.vote().map(|it| it.leader_id).filter(|it| it.node_id == self.leader);
+        cluster.elections.renewed(vote.map_or(0, |it| it.term), since_boot());
         if sent > self.declined_at && cluster.lease.renew(sent) {
             cluster.want_catch_up.notify_one();
         }
@@ -270,7 +255,7 @@ async fn leave(
     writer.feed(kind::GOODBYE, 0, &[]);
     writer.flush().await?;
     // Skip the responses to earlier pings.
-    let limit = cluster.timing.silence_max();
+    let limit = cluster.timing.silence_max(cluster.pace());
     while reader.next_within(limit).await?.ok_or(LinkError::Closed)?.kind != kind::GOODBYE {}
     Ok(())
 }

@@ -92,7 +92,7 @@ pub(in crate::cluster) async fn exit_after_rollback(cluster: Arc<Cluster>) {
     // A last probe lets the others show the cause in their status.
     let others = cluster.others();
     let probes = join_all(others.iter().map(|(member, address)| cluster.probe(*member, address)));
-    timeout(cluster.timing.answer_limit(), probes).await.ok();
+    timeout(cluster.timing.answer_limit(cluster.pace()), probes).await.ok();
     cluster.fail(&cluster.explain_rollback(cluster.member()));
     std::future::pending().await
 }

@@ -1,11 +1,14 @@
 //! A member whose disk is nearly full tells the others, so that they admit only what a quorum can take.
+//! One that cannot store the next entries asks for a checkpoint that it can.
 
 use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, SpaceAnswer, SpaceReport, kind};
 use crate::cluster::rpc::queries::ask;
+use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::quorum_space::REPORT_LIFE;
+use beanpole_datadir::LeanRequest;
 use beanpole_system::clock::since_boot;
 use beanpole_system::periodic;
 
@@ -15,18 +18,28 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The least time between two requests for an empty entry.
+/// The least time between two requests for an empty entry, or for a lean checkpoint.
 const ENTRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reports to one other member. Runs until cancelled.
 pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
     let gauges = &cluster.store.gauges;
-    let mut next_entry_at = Duration::ZERO;
+    let (mut next_entry_at, mut next_request_at) = (Duration::ZERO, Duration::ZERO);
     loop {
         // Only a checkpoint frees the log. The leader writes its own empty entries.
         if gauges.wants_entry() && !cluster.leads() && since_boot() >= next_entry_at {
             next_entry_at = since_boot() + ENTRY_INTERVAL;
             drop(tokio::time::timeout(REPORT_LIFE / 2, cluster.ask_for_entry()).await);
+        }
+        let is_stranded = || {
+            cluster.standing().disk == DiskHealth::Full
+                || cluster.store.state.snapshot_shortage().is_some()
+        };
+        if since_boot() >= next_request_at && is_stranded() {
+            next_request_at = since_boot() + ENTRY_INTERVAL;
+            let request =
+                LeanRequest { last: cluster.log.last_index(), file_bytes: gauges.spare_bytes() };
+            ask(cluster, other, kind::LEAN_CHECKPOINT, messages::bytes(&request)).await;
         }
         let Some(left_bytes) = gauges.left_bytes().filter(|it| *it < LOW_BYTES) else {
             periodic::next(CHECK_INTERVAL).await;

@@ -1,6 +1,6 @@
 //! The periodic work of a member.
 //!
-//! At every beat, it updates its disk health and its lease. The leader also sends heartbeats and
+//! At every beat, it judges its progress and updates its lease. The leader also sends heartbeats and
 //! proposes changes in the members' liveness. A follower starts an election if the leader is
 //! unresponsive.
 //!
@@ -16,16 +16,17 @@ use tokio::time::sleep;
 use crate::cluster::Cluster;
 use crate::cluster::shared::{DIVERGED, REMOVED};
 use crate::types::leading;
-use beanpole_coordination::disk_health::{DiskHealth, DiskWatch};
+use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::failure_detector::{Liveness, Verdict};
 use beanpole_coordination::leadership::Leader;
-use beanpole_coordination::lease::{LeaseState, TICK, ticks};
+use beanpole_coordination::lease::{LeaseState, TICK, ticks, whole_ticks};
+use beanpole_coordination::progress::Progress;
 use beanpole_link::Purpose;
-use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
+use beanpole_system::clock::since_boot;
 use beanpole_system::{periodic, task};
 
-/// The minimum interval between leadership transfers that a slow disk triggers.
+/// The minimum interval between leadership transfers that a slow or full disk triggers.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 
 /// The interval for comparing digests and resuming interrupted membership changes.
@@ -38,10 +39,11 @@ const ROUND_PAUSE: Duration = Duration::from_millis(80);
 const IDLE_ROUND_PAUSE: Duration = Duration::from_millis(380);
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut ticker = Ticker { disk: DiskWatch::new(&cluster.timing), ..Ticker::default() };
+    let mut ticker = Ticker::default();
+    let mut progress = Progress::new(&cluster.timing);
     let mut delay = Duration::ZERO;
     loop {
-        let calm_ticks = ticker.beat(&cluster, delay).await;
+        let calm_ticks = ticker.beat(&cluster, &mut progress, delay).await;
         let pause = match calm_ticks {
             // Each process has its own phase, so that two followers do not campaign at the same moment.
             0 => periodic::next(TICK),
@@ -76,28 +78,32 @@ struct Ticker {
     tick: u64,
     led_term: Option<u64>,
     was_calm: bool,
-    disk: DiskWatch,
     round_at: u64,
     checked_at: u64,
-    /// The last leadership transfer that a slow disk triggered.
+    /// The last leadership transfer that the disk triggered.
     handed_over_at: u64,
     has_logged_difference: bool,
 }
 
 impl Ticker {
     /// Does the work of a beat that has come `delay` after its time. Returns for how many ticks none is needed.
-    async fn beat(&mut self, cluster: &Arc<Cluster>, delay: Duration) -> u64 {
+    async fn beat(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        progress: &mut Progress,
+        delay: Duration,
+    ) -> u64 {
         let tick = cluster.lease.beat();
         let passed = tick - std::mem::replace(&mut self.tick, tick);
         cluster.outbox.beat(passed, cluster.replica.with_state(|state| state.queue.next_key()));
         if passed > 0 {
             cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
-            cluster.applied_indexes.push(tick, cluster.replica.applied_index());
+            cluster.applied_indexes.push(tick, cluster.replica.applied_index(), cluster.pace());
             if delay > TICK {
-                cluster.elections.excuse(passed - 1, tick);
+                cluster.elections.excuse(since_boot());
             }
         }
-        let health = self.judge_disk(cluster);
+        let standing = cluster.judge_progress(progress, tick);
         // Verifying and loading a snapshot is one long request, during which no chunk reports
         // progress.
         if cluster.receiver.try_lock().is_err() {
@@ -112,7 +118,7 @@ impl Ticker {
         }
         self.begin_round_if_due(cluster, is_new_role);
         if cluster.meets_others() {
-            cluster.leadership.observe(tick, cluster.heard_leader(tick));
+            cluster.leadership.observe(tick, cluster.heard_leader());
         }
         if tick >= self.checked_at + ticks(CHECK_INTERVAL) {
             self.checked_at = tick;
@@ -121,35 +127,24 @@ impl Ticker {
         let is_check = passed > 0 && self.checked_at == tick;
         let calm_ticks = match led_term {
             Some(_) => self.lead(cluster, is_check).await,
-            None => self.follow(cluster).await,
+            None => follow(cluster),
         };
         let is_well = cluster.lease.state() == LeaseState::Valid
-            && health == DiskHealth::Well
+            && standing.disk == DiskHealth::Well
+            && standing.is_calm
             && !cluster.crowding.is_pacing();
         self.was_calm = is_well && calm_ticks > 0;
         if is_well { calm_ticks } else { 0 }
     }
 
     fn begin_round_if_due(&mut self, cluster: &Cluster, is_new_role: bool) {
-        let is_idle = self.was_calm
-            && cluster.applied_indexes.a_second_ago() == Some(cluster.log.last_index());
+        let is_idle =
+            self.was_calm && cluster.applied_indexes.due() == Some(cluster.log.last_index());
         let pause = if is_idle { IDLE_ROUND_PAUSE } else { ROUND_PAUSE };
         if is_new_role || self.tick >= self.round_at + ticks(pause) {
             self.round_at = self.tick;
             cluster.store.state.rounds.begin(pause);
         }
-    }
-
-    fn judge_disk(&mut self, cluster: &Cluster) -> DiskHealth {
-        let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
-        self.disk.allow_for(cluster.log.unsynced_large_bytes());
-        let health = self.disk.judge(self.tick, synced, last, cluster.log.waits_for_room());
-        *cluster.disk_health.lock() = health;
-        cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
-        if health == DiskHealth::Well {
-            cluster.lease.set_overtaken(false);
-        }
-        health
     }
 
     async fn lead(&mut self, cluster: &Arc<Cluster>, is_check: bool) -> u64 {
@@ -163,11 +158,13 @@ impl Ticker {
         }
         // Logical time does not advance before this leader has taken over, or while it has no
         // quorum.
-        if !cluster.leads_a_majority() || !cluster.inbox.is_open() {
+        let Some(lease_start) = cluster.lease_start(tick).filter(|_| cluster.inbox.is_open())
+        else {
             return 0;
-        }
+        };
+        cluster.elections.settle();
         cluster.clock.remember();
-        if cluster.lease.renew(tick) {
+        if cluster.lease.renew(lease_start) {
             cluster.want_catch_up.notify_one();
         }
         cluster.replica.memory().set_pressed(cluster.failure_detector.has_memory_full(tick));
@@ -189,39 +186,17 @@ impl Ticker {
                 cluster.finish_left_over().await;
             }));
         }
-        let is_slow = *cluster.disk_health.lock() >= DiskHealth::Slow;
-        let is_due = is_slow && tick - self.handed_over_at >= ticks(HAND_OVER_PAUSE);
-        if is_due && cluster.hand_over_for_disk().await {
+        let is_slow = cluster.standing().disk >= DiskHealth::Slow;
+        if tick - self.handed_over_at >= ticks(HAND_OVER_PAUSE)
+            && (is_slow && cluster.hand_over_for_disk().await
+                || is_check && cluster.hand_over_for_space().await)
+        {
             self.handed_over_at = tick;
         }
         if !cluster.is_pinged_by_all(tick) {
             return 0;
         }
         cluster.heartbeat_due.load(Ordering::Relaxed).saturating_sub(tick).min(ticks(timing.beat()))
-    }
-
-    async fn follow(&self, cluster: &Cluster) -> u64 {
-        let tick = self.tick;
-        if cluster.is_removed(cluster.member()) {
-            cluster.fail(REMOVED);
-        }
-        let (term, leader, votes) = cluster.with_metrics(|metrics| {
-            let votes = metrics.membership_config.voter_ids().any(|id| id == cluster.member());
-            (metrics.current_term, metrics.current_leader, votes)
-        });
-        // Campaigning while a vote is being persisted would disrupt the election that the vote is
-        // for. That includes this member's vote for itself, which a slow disk would otherwise never let win.
-        let is_voting = cluster.voting.try_write().is_err() || cluster.log.is_saving_vote();
-        let may_ask = votes && !is_voting && !planted::is(Bug::NoElections);
-        if may_ask && cluster.elections.is_due(tick, term, leader) {
-            // openraft delays the campaign until the others may vote. Use that time to connect to
-            // them.
-            for (member, address) in cluster.others() {
-                cluster.links.open(member, &address, Purpose::Heartbeat);
-            }
-            cluster.raft.trigger().elect(true).await.ok();
-        }
-        leader.map_or(0, |_| cluster.elections.calm_ticks(tick))
     }
 
     /// Compares this leader's digest with those of the other members, and exits if a majority
@@ -245,16 +220,33 @@ impl Ticker {
     }
 }
 
+/// The work of a beat on a member that does not lead. Returns for how many ticks none is needed.
+fn follow(cluster: &Cluster) -> u64 {
+    if cluster.is_removed(cluster.member()) {
+        cluster.fail(REMOVED);
+    }
+    let now = since_boot();
+    if !cluster.elections.is_heard(now) {
+        // An election may follow, so connect to the others in good time.
+        for (member, address) in cluster.others() {
+            cluster.links.open(member, &address, Purpose::Heartbeat);
+        }
+    }
+    if !cluster.elections.defends_leader(now) && cluster.campaign_pause().is_some() {
+        cluster.want_campaign.notify_one();
+    }
+    whole_ticks(cluster.elections.calm_for(now))
+}
+
 impl Cluster {
-    /// The leader that is known to be alive at `tick`: this member if it has a quorum, or another
-    /// that has responded recently.
-    fn heard_leader(&self, tick: u64) -> Option<Leader> {
+    /// The leader that is known to be alive: this member if it has a quorum, or another that has responded recently.
+    fn heard_leader(&self) -> Option<Leader> {
         let (leader, term) =
             self.with_metrics(|metrics| (metrics.current_leader, metrics.current_term));
         let member = leader?;
         let is_heard = match member == self.member() {
             true => self.leads_a_majority(),
-            false => self.elections.is_heard(tick),
+            false => self.elections.is_heard(since_boot()),
         };
         is_heard.then_some(Leader { member, term })
     }
@@ -269,20 +261,6 @@ impl Cluster {
                     && self.liveness(member, tick) == Liveness::Alive
             })
         })
-    }
-
-    /// Transfers leadership because this member's disk is stalled. Returns false if no follower has synced more of the
-    /// log. This member then cannot save its next vote, and applies nothing until it has, so it sends its agents away.
-    async fn hand_over_for_disk(&self) -> bool {
-        let furthest = self.furthest_follower();
-        let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
-            return false;
-        };
-        tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
-        self.lease.set_overtaken(true);
-        self.host.lease_changed();
-        self.raft.trigger().transfer_leader(to).await.ok();
-        true
     }
 
     /// The record that restarts the leases of all sessions, if any has one.
@@ -306,8 +284,7 @@ impl Cluster {
         self.replica.with_state(|state| {
             let detector = &self.failure_detector;
             let record = |member: MemberId| {
-                let is_own = member.0 == self.member();
-                let liveness = if is_own { Liveness::Alive } else { self.liveness(member.0, tick) };
+                let liveness = self.liveness_for_workers(member.0, tick);
                 detector.missing_record(member, &state.queue, liveness, &members_now, tick)
             };
             let on_clients = |member: MemberId| {

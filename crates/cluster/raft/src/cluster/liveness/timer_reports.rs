@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, kind};
 use crate::cluster::rpc::queries::ask;
+use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::roster::Members;
 use beanpole_queue::{Level, Part};
 use beanpole_system::clock::since_boot;
@@ -20,7 +21,8 @@ pub(super) async fn keep_reporting(cluster: &Cluster, other: (u64, &str)) {
     loop {
         let lacks_room = cluster.store.gauges.lacks_room_for_timers();
         // A member that can no longer write its log gets no entries, so a hold would not help it.
-        let is_news = if lacks_room { !cluster.log.waits_for_room() } else { may_be_known };
+        let takes_entries = cluster.standing().disk != DiskHealth::Full;
+        let is_news = if lacks_room { takes_entries } else { may_be_known };
         if is_news && cluster.store.level() >= Level::HELD_TIMERS {
             let answer = ask(cluster, other, kind::TIMER_ROOM, messages::bytes(&lacks_room)).await;
             may_be_known = lacks_room || answer.is_none();

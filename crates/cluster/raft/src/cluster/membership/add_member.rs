@@ -6,7 +6,6 @@ use std::time::Duration;
 use openraft::{BasicNode, ChangeMembers};
 
 use super::catch_up::becomes;
-use super::reconfiguration::CHANGE_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
 use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
@@ -78,13 +77,13 @@ impl Cluster {
             // A single server may defer fsyncs, and must not forget an id that it has given out.
             self.log.sync_all().await.map_err(Refusal::of_log)?;
             // The last leader may have given out an id that is not applied here yet.
-            self.require_applied(CHANGE_TIMEOUT).await.map_err(|_| Refusal::TimedOut(what))?;
+            self.require_applied(self.change_limit()).await.map_err(|_| Refusal::TimedOut(what))?;
             let member = self.next_member();
             let is_over = || self.is_known(member.0) || has_moved();
             self.propose_until(Part::Enrol { member }, what, is_over).await.map(|()| member)
         };
         // The newcomer waits no longer than this.
-        let enrolled = tokio::time::timeout(CHANGE_TIMEOUT, enrolling).await;
+        let enrolled = tokio::time::timeout(self.change_limit(), enrolling).await;
         // Another leader may have committed the same id for another process.
         if has_moved() {
             Err(Refusal::Moved)

@@ -1,6 +1,6 @@
 //! Decides, on the leader, which members have caught up.
 //!
-//! A member is caught up ("in step") if it is alive and its replication lag is at most one second.
+//! A member is caught up ("in step") if it is alive and its replication lag is at most one second, or more on a slow cluster.
 //! Lag is measured in time because entries vary too much in size for their number to mean much.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,12 +23,12 @@ impl Cluster {
     }
 
     /// True if `member` is reachable, and has stored and applied what this leader had applied a
-    /// second ago.
+    /// moment ago.
     pub(in crate::cluster) fn is_in_step(&self, member: u64) -> bool {
         if member == self.member() {
             return true;
         }
-        let needed = self.applied_indexes.a_second_ago().unwrap_or_else(|| self.log.last_index());
+        let needed = self.applied_indexes.due().unwrap_or_else(|| self.log.last_index());
         // Under load, a member reports its applied index rounded down to a multiple of this
         // interval.
         let is_applied = |applied| applied + DIGEST_TOLD_EVERY > needed;
@@ -36,7 +36,7 @@ impl Cluster {
             && self.failure_detector.applied(member).is_some_and(is_applied)
             && !self.rollbacks.contains(member)
             && self.reachability.is_linked(member)
-            && self.was_heard_within(member, self.timing.silent_after)
+            && self.was_heard_within(member, self.timing.silent_after + self.pace().round_trip)
     }
 
     /// True if a member has pinged this leader within `duration`.

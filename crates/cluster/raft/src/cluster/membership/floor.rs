@@ -11,7 +11,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{Refusal, until};
-use beanpole_coordination::roster::Members;
 use beanpole_coordination::versions::{FLOOR_FIX, VERSION, known_by};
 use beanpole_queue::Level;
 use beanpole_system::chain::Chain;
@@ -81,9 +80,8 @@ impl Cluster {
             *member == self.member()
                 || self.version_of(*member).is_some_and(|it| known_by(&it) >= Level::FLOOR)
         };
-        let has_quorum =
-            |voters: &Members| voters.iter().filter(|it| knows(it)).count() > voters.len() / 2;
-        self.roster().voters.iter().all(has_quorum)
+        let roster = self.roster();
+        roster.is_quorum(&roster.all_voters().into_iter().filter(knows).collect())
     }
 
     fn level_too_low(&self) -> String {

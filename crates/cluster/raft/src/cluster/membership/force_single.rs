@@ -21,7 +21,6 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogStorage;
 use openraft::{BasicNode, Instant as _};
 
-use super::reconfiguration::CHANGE_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{POLL, Refusal, until};
 use crate::cluster::rpc::messages::kind;
@@ -155,7 +154,7 @@ impl Cluster {
         let request = self.sole_voter_entry(lost).await?;
         let answer = self.raft.append_entries(request).await.map_err(Refusal::of_log)?;
         answer.map_err(Refusal::of_log)?;
-        match until(CHANGE_TIMEOUT, || self.leads_a_majority()).await {
+        match until(self.change_limit(), || self.leads_a_majority()).await {
             true => self.wait_until_removed(&[lost].into()).await,
             false => Err(Refusal::TimedOut("electing this member as the only voter")),
         }

@@ -14,19 +14,13 @@ use tokio::sync::MutexGuard;
 
 use super::catch_up::becomes;
 use crate::cluster::Cluster;
-use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
-use crate::types::{Payload, TypeConfig, leading};
+use crate::cluster::refusal::{POLL, Refusal, until};
+use crate::types::{Payload, TypeConfig};
 use beanpole_coordination::lease::ticks;
 use beanpole_coordination::roster::{Change, Members, Roster, Step};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::Part;
 use beanpole_system::simulated::reached;
-
-/// The timeout for committing one entry, or for a leadership transfer.
-pub(in crate::cluster) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long to wait for a proposed record to be applied before proposing it again.
-pub(in crate::cluster) const PROPOSED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
@@ -99,7 +93,7 @@ impl Cluster {
     /// Takes the lock that serializes membership changes. The wait is short, because no step of a
     /// change takes more than seconds.
     pub(in crate::cluster) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, Refusal> {
-        let locked = tokio::time::timeout(CHANGE_TIMEOUT, self.changing.lock()).await;
+        let locked = tokio::time::timeout(self.change_limit(), self.changing.lock()).await;
         locked.map_err(|_| Refusal::Busy)
     }
 
@@ -143,7 +137,7 @@ impl Cluster {
         if gone.contains(&self.member()) {
             // The leader itself is being removed: transfer leadership, and let the successor
             // continue.
-            until(LEADER_TIMEOUT, || self.furthest_follower().is_some()).await;
+            until(self.leader_limit(), || self.furthest_follower().is_some()).await;
             self.hand_over(None).await?;
             return Err(Refusal::Moved);
         }
@@ -189,7 +183,7 @@ impl Cluster {
                 }
             }
         };
-        let written = tokio::time::timeout(CHANGE_TIMEOUT, written).await;
+        let written = tokio::time::timeout(self.change_limit(), written).await;
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
     }
 
@@ -232,7 +226,7 @@ impl Cluster {
         let newest = self.with_metrics(|metrics| *metrics.membership_config.log_id());
         let is_committed =
             || self.with_metrics(|metrics| *metrics.committed_membership_config.log_id() >= newest);
-        match until(CHANGE_TIMEOUT, || !self.leads() || is_committed()).await {
+        match until(self.change_limit(), || !self.leads() || is_committed()).await {
             _ if !self.leads() => Err(Refusal::Moved),
             true => Ok(()),
             false => Err(Refusal::TimedOut("the membership change")),
@@ -246,7 +240,7 @@ impl Cluster {
             let is_over = status.is_none_or(|it| it.is_removed || it.incarnation.0 == 0);
             is_over && !self.is_member(*member)
         };
-        match until(CHANGE_TIMEOUT, || gone.iter().all(is_out)).await {
+        match until(self.change_limit(), || gone.iter().all(is_out)).await {
             true => Ok(()),
             false => Err(Refusal::TimedOut("closing the member's sessions")),
         }
@@ -269,7 +263,7 @@ impl Cluster {
             }
             Some(to) => {
                 // A new leader may not have had contact with the target yet.
-                match becomes(|| self.is_in_step(to), LEADER_TIMEOUT, || !self.leads()).await {
+                match becomes(|| self.is_in_step(to), self.leader_limit(), || !self.leads()).await {
                     _ if !self.leads() => return Err(Refusal::Moved),
                     false => return Err(Refusal::NotInStep(to)),
                     true => to,
@@ -280,15 +274,9 @@ impl Cluster {
                 furthest
             }
         };
-        let before = leading(&self.raft);
         self.raft.trigger().transfer_leader(to).await.map_err(Refusal::of_log)?;
-        // If the target does not take over, this member campaigns too.
-        let is_reelected = || leading(&self.raft) > before;
-        let led = until(CHANGE_TIMEOUT, || self.other_leader().is_some() || is_reelected()).await;
-        if is_reelected() {
-            return Err(Refusal::NotInStep(to));
-        }
-        if !led {
+        // If the target does not take over, the others hold an ordinary election.
+        if !until(self.change_limit(), || self.other_leader().is_some()).await {
             return Err(Refusal::TimedOut("the leadership transfer"));
         }
         let leader = self.other_leader().map_or(to, |(leader, _)| leader);
@@ -317,16 +305,16 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let proposed = async {
             // A new leader's inbox stays closed until it has taken over.
-            while until(LEADER_TIMEOUT, || self.inbox.push_own(part.clone())).await {
+            while until(self.leader_limit(), || self.inbox.push_own(part.clone())).await {
                 self.outbox.wake();
                 // The part is lost if openraft rejects its entry, for example without a quorum.
-                if until(PROPOSED_AGAIN_AFTER, &is_done).await {
+                if until(self.proposal_limit(), &is_done).await {
                     return true;
                 }
             }
             false
         };
-        match tokio::time::timeout(CHANGE_TIMEOUT, proposed).await {
+        match tokio::time::timeout(self.change_limit(), proposed).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(Refusal::TimedOut(what)),
         }
@@ -339,7 +327,7 @@ impl Cluster {
         }
         let is_in_step = |member| self.is_in_step(member);
         // A new leader may not have had contact with the others yet.
-        match until(LEADER_TIMEOUT, || step.is_safe(is_in_step)).await {
+        match until(self.leader_limit(), || step.is_safe(is_in_step)).await {
             true => Ok(()),
             false => {
                 let up = voters.iter().filter(|voter| is_in_step(**voter)).count();

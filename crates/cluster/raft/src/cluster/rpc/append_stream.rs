@@ -11,7 +11,7 @@ use tokio::time::Sleep;
 
 use super::messages::{self, kind};
 use super::throttle::Throttle;
-use crate::log_store::entry_bytes;
+use crate::entry_sizes::entry_bytes;
 use crate::offload;
 use crate::types::{Entry, LogId, Payload, TypeConfig};
 use beanpole_coordination::awaited_commits::AwaitedCommits;
@@ -27,8 +27,9 @@ const APPENDS_MAX: usize = 64;
 /// this, so the member buffers at most twice as much.
 const APPENDS_BYTES_MAX: usize = 2 << 20;
 
-/// The base timeout for a response, which a member sends once the entries are on its disk.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The base timeout for a response, which a member sends once the entries are on its disk. A new link would not make that
+/// disk faster, and the kernel ends a link whose packets are lost.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Added to the timeout for each byte in flight, so that 1 MB/s suffices for entries of any size.
 const APPEND_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(1);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use openraft::ReadPolicy;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendError, AppendResult, VoteResponse};
+use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::raft::{AppendError, AppendResult};
 use tokio::sync::mpsc;
 
 use super::messages::{
@@ -20,7 +20,6 @@ use crate::encoding;
 use crate::offload;
 use crate::state_machine::received_snapshot;
 use crate::types::{Entry, Payload, TypeConfig};
-use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::early::Scope;
 use beanpole_coordination::inbox::Offer;
 use beanpole_coordination::lease::ticks;
@@ -116,6 +115,7 @@ async fn read_appends(
     mut reader: LinkReader,
     requests: mpsc::Sender<Append>,
 ) -> Result<(), LinkError> {
+    let earlier = cluster.log.last_index();
     while let Some(frame) = reader.next().await? {
         let read = offload::run(frame.body.len(), move || messages::read_append(&frame.body));
         let Ok((request, now)) = read.await else {
@@ -123,6 +123,9 @@ async fn read_appends(
             return Ok(());
         };
         cluster.follow(&request, now);
+        if !cluster.may_take(&request, earlier).await {
+            return Ok(());
+        }
         if let Err(error) = cluster.mark_for(&request.entries).await {
             tracing::error!("cannot accept log entries: {}", Chain(&error));
             return Ok(());
@@ -143,7 +146,6 @@ async fn answer_vote(cluster: &Cluster, peer: Peer, frame: Frame) -> (u8, Vec<u8
 }
 
 async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {
-    let raft = &cluster.raft;
     match frame.kind {
         kind::PROBE => Ok(cluster.answer_probe(peer, &messages::read(&frame.body).map_err(text)?)),
         _ if cluster.has_withdrawn() => Err("this member was rolled back".to_owned()),
@@ -159,15 +161,10 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
         }
         kind::VOTE | kind::PRE_VOTE => {
             let asked = messages::read_ask_vote(&frame.body).map_err(text)?;
-            let answer = match cluster.refusal().filter(|_| !asked.is_transfer) {
-                Some(refusal) => Ok(refusal),
-                None if frame.kind == kind::VOTE => {
-                    let _voting = cluster.voting.read().await;
-                    raft.vote(asked.for_voter(cluster.with_metrics(|it| it.vote))).await
-                }
-                None => raft.pre_vote(asked.request).await,
-            };
-            Ok(messages::voted(&answer.map_err(text)?))
+            Ok(messages::voted(&match frame.kind {
+                kind::VOTE => cluster.answer_vote(asked).await?,
+                _ => cluster.answer_pre_vote(&asked),
+            }))
         }
         kind::LINK_CHECK => {
             let request = messages::read(&frame.body).map_err(text)?;
@@ -175,8 +172,7 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
         }
         kind::TRANSFER => {
             let request = messages::read_transfer(&frame.body).map_err(text)?;
-            let answer = raft.handle_transfer_leader(request).await.map_err(text)?;
-            Ok(messages::transferred(&answer))
+            Ok(messages::transferred(&cluster.answer_transfer(request).await?))
         }
         other => Err(unknown(other)),
     }
@@ -199,20 +195,21 @@ fn text(error: impl std::fmt::Display) -> String {
 }
 
 async fn heartbeat(cluster: &Cluster, body: &Bytes) -> Result<AppendResult<TypeConfig>, String> {
+    const SAVING: &str = "this member is saving a vote";
+    // Requests must not pile up in openraft's queue, nor block the link, while the disk is slow.
+    if cluster.log.is_saving_vote() {
+        return Err(SAVING.to_owned());
+    }
     let (request, now) = messages::read_append(body).map_err(text)?;
     cluster.follow(&request, now);
     cluster.mark_for(&request.entries).await.map_err(text)?;
-    let answer = cluster.raft.append_entries(request).await.map_err(text)?;
-    match answer {
-        // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
-        // so a conflict means that this member was rolled back.
-        Err(AppendError::Conflict { .. }) => cluster.withdraw(),
-        // openraft acknowledges a heartbeat without waiting for the log. A leader that can commit nothing would keep
-        // its quorum then, and the outage would count against the workers whose TTRs end in it.
-        Ok(_) if *cluster.disk_health.lock() != DiskHealth::Well => {
-            return Err("this member's disk is stalled".to_owned());
-        }
-        _ => {}
+    let answer =
+        tokio::time::timeout(cluster.timing.election_max, cluster.raft.append_entries(request));
+    let answer = answer.await.map_err(|_| SAVING)?.map_err(text)?;
+    // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
+    // so a conflict means that this member was rolled back.
+    if let Err(AppendError::Conflict { .. }) = answer {
+        cluster.withdraw();
     }
     Ok(answer.map(|_| None))
 }
@@ -241,7 +238,8 @@ async fn install(cluster: &Cluster, received: snapshot::Received) -> Result<Vec<
     // openraft skips a snapshot whose entries are already in the log, even if they are not synced.
     // The sender will treat them as durable, so they must be synced first.
     if cluster.log.synced_index() < index {
-        let synced = tokio::time::timeout(SYNC_TIMEOUT, cluster.log.sync_all()).await;
+        let synced =
+            tokio::time::timeout(cluster.pace().allow(SYNC_TIMEOUT), cluster.log.sync_all()).await;
         synced.map_err(|_| "this member's disk is stalled".to_owned())?.map_err(text)?;
     }
     Ok(snapshot::installed(&encoding::plain_vote(&response.vote)))
@@ -305,6 +303,10 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.shortages.timer_room.lock().note(member, lacks_room, since_boot());
             Ok(Vec::new())
         }
+        kind::LEAN_CHECKPOINT => {
+            cluster.store.state.want_lean_checkpoint(messages::read(&frame.body).map_err(text)?);
+            Ok(Vec::new())
+        }
         kind::REPAIR => {
             let request = messages::read(&frame.body).map_err(text)?;
             Ok(messages::bytes(&cluster.answer_repair(member, request).await))
@@ -318,19 +320,14 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
 }
 
 impl Cluster {
-    /// Rejects a vote request if this member presumed its leader dead, but has since heard from it
-    /// again. `None` leaves the decision to openraft.
-    fn refusal(&self) -> Option<VoteResponse<TypeConfig>> {
-        let (vote, term) = self.with_metrics(|metrics| (metrics.vote, metrics.current_term));
-        let is_loyal = self.elections.is_loyal_again(self.lease.tick(), term);
-        is_loyal.then(|| VoteResponse::new(vote, None, false))
-    }
-
     /// Adopts the leader's logical time. A leader of a stale term is ignored, because its clock
     /// kept running while the cluster had no leader. Until a new leader has a time, its entries give one.
     fn follow(&self, request: &Append, now: LogicalTime) {
         let term = self.with_metrics(|metrics| metrics.current_term);
         let leaders = request.vote.leader_id.term;
+        if Some(request.vote) >= self.log.vote() {
+            self.elections.contact(leaders, since_boot());
+        }
         if leaders > term || (leaders == term && !self.leads()) {
             self.clock.follow_in(leaders, now);
             if now.0 == 0 {
@@ -367,7 +364,8 @@ impl Cluster {
     /// Records that `member` is alive, and tells it whether its lease is renewed. Only a leader
     /// with a quorum renews leases.
     pub(super) fn answer_ping(&self, member: u64, ping: &Ping) -> Pong {
-        let majority = self.leads_a_majority();
+        let lease_start = self.lease_start(ping.sent);
+        let majority = lease_start.is_some();
         let removed =
             majority && (self.failure_detector.is_leaving(member) || !self.is_member(member));
         let leads = majority && !removed && self.too_old(member).is_none();
@@ -384,7 +382,8 @@ impl Cluster {
         }
         let slows = self.replica.memory().is_overfull() || is_pressed;
         let differs = leads && self.has_wrong_state(member);
-        Pong { sent: ping.sent, now: self.clock.leader_time(), leads, slows, differs, removed }
+        let sent = lease_start.unwrap_or(ping.sent);
+        Pong { sent, now: self.clock.leader_time(), leads, slows, differs, removed }
     }
 
     /// True if the applied state has an open incarnation of `member`.
@@ -414,10 +413,12 @@ impl Cluster {
             let due = self.lease.tick() + 1 + ticks(self.timing.heartbeat);
             self.heartbeat_due.store(due, Ordering::Relaxed);
         }
+        let fresh = LinearizerOption::new(Some(Duration::ZERO), true);
         let (confirmed, ()) = tokio::join!(
-            self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
-            // Timeouts that suit the disks and the network allow a commit within this time. The requesting member waits longer.
-            self.replica.settled(&ends, self.timing.election_max),
+            self.raft
+                .get_read_linearizer(fresh.with_wait_timeout(self.timing.silence_max(self.pace()))),
+            // The requesting member waits longer.
+            self.replica.settled(&ends, self.pace().allow(self.timing.election_max)),
         );
         // The disconnects may have been applied after the index that the quorum confirmed, even in an unfinished entry.
         let confirmed = confirmed.ok()?.read_log_id().index();
@@ -429,7 +430,9 @@ impl Cluster {
 /// Feeds the ops that `member` forwards into the inbox, as long as this member leads.
 async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<(), LinkError> {
     let (mut reader, mut writer) = link.split();
-    let Ok(mut round) = tokio::time::timeout(LEAD_TIMEOUT, first_round(cluster, member)).await
+    let Ok(mut round) =
+        tokio::time::timeout(cluster.pace().allow(LEAD_TIMEOUT), first_round(cluster, member))
+            .await
     else {
         return Ok(());
     };

@@ -58,6 +58,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const HEARTBEAT: u8 = 24;
     /// From level 8. The body says whether the sender lacks room for the jobs of timers.
     pub(crate) const TIMER_ROOM: u8 = 25;
+    /// From a member that has no space for the next entries. Members of 0.7.0 refuse it.
+    pub(crate) const LEAN_CHECKPOINT: u8 = 26;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -128,20 +130,10 @@ struct AskVoteMessage {
 }
 
 /// A received vote request.
-pub(super) struct AskedVote {
-    pub(super) request: VoteRequest<TypeConfig>,
+pub(in crate::cluster) struct AskedVote {
+    pub(in crate::cluster) request: VoteRequest<TypeConfig>,
     /// The leader of the preceding term has transferred its leadership to the candidate.
-    pub(super) is_transfer: bool,
-}
-
-impl AskedVote {
-    /// The request for a voter whose vote is `own`. openraft lets a transfer end the lease only of the leader that it
-    /// names, and the message names none. It ends that of any leader of an earlier term, but a delayed request must not
-    /// depose one that was elected meanwhile.
-    pub(super) fn for_voter(self, own: crate::types::Vote) -> VoteRequest<TypeConfig> {
-        let ends_lease = self.is_transfer && own.leader_id.term < self.request.vote.leader_id.term;
-        VoteRequest { leadership_transfer_from: ends_lease.then_some(own), ..self.request }
-    }
+    pub(in crate::cluster) is_transfer: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -184,7 +176,7 @@ pub(in crate::cluster) struct Ping {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) struct Pong {
-    /// Echoes [`Ping::sent`].
+    /// The tick from which the lease runs: [`Ping::sent`], or an earlier one.
     pub(in crate::cluster) sent: u64,
     pub(in crate::cluster) now: LogicalTime,
     /// The sender is a leader with a quorum, and renews the member's lease.
@@ -381,7 +373,7 @@ pub(super) fn read_appended(body: &[u8]) -> Result<AppendResult<TypeConfig>, Dec
     })
 }
 
-pub(super) fn ask_vote(request: &VoteRequest<TypeConfig>) -> Vec<u8> {
+pub(in crate::cluster) fn ask_vote(request: &VoteRequest<TypeConfig>) -> Vec<u8> {
     bytes(&AskVoteMessage {
         vote: plain_vote(&request.vote),
         last: request.last_log_id.as_ref().map(entry_id),
@@ -403,7 +395,7 @@ pub(super) fn voted(response: &VoteResponse<TypeConfig>) -> Vec<u8> {
     })
 }
 
-pub(super) fn read_voted(body: &[u8]) -> Result<VoteResponse<TypeConfig>, DecodeError> {
+pub(in crate::cluster) fn read_voted(body: &[u8]) -> Result<VoteResponse<TypeConfig>, DecodeError> {
     let message: VotedMessage = read(body)?;
     Ok(VoteResponse::new(raft_vote(message.vote), message.last.map(log_id), message.granted))
 }

@@ -122,34 +122,39 @@ impl MemberClient {
         self.network.links.dial(self.target, &self.address, purpose).await
     }
 
-    /// Sends one request and waits for the response. openraft leaves the timeout to the transport, and sends no
-    /// other heartbeat meanwhile.
-    async fn call(&self, kind: u8, body: Vec<u8>, option: &RPCOption) -> Rpc<Frame> {
+    /// Sends one request, on which the member may `work` that long, and waits for the response. The pool limits that wait.
+    async fn call(&self, kind: u8, body: Vec<u8>, work: Duration) -> Rpc<Frame> {
         // A rolled-back member must not stand for election in the moment before it exits.
         if self.network.rollbacks.contains(self.network.links.own_member()) {
             return Err(unreachable(io::Error::other("this member was rolled back")));
         }
         let target = (self.target, self.address.as_str());
-        let asked = self.network.links.ask(target, Purpose::Heartbeat, kind, body);
-        let answer = tokio::time::timeout(option.hard_ttl(), asked).await;
-        let answer = answer.map_err(unreachable)?;
+        let answer =
+            self.network.links.ask_for_work(target, Purpose::Heartbeat, (kind, body), work).await;
         let answer = answer.filter(|answer| answer.kind != kind::REFUSED);
         answer.ok_or_else(|| unreachable(io::Error::from(io::ErrorKind::NotConnected)))
     }
 
+    /// Takes the place of the heartbeat of a stalled leader, which would keep the others from electing a better one. A pre-vote
+    /// changes nothing, and its answer shows whether they have.
+    async fn look_for_successor(&self, own: Vote) -> Rpc<AppendResult<TypeConfig>> {
+        let body = messages::ask_vote(&VoteRequest::new(own, None));
+        let answer = self.call(kind::PRE_VOTE, body, Duration::ZERO).await?;
+        match messages::read_voted(&answer.body).map_err(failed)?.vote {
+            higher if higher > own => Ok(Err(AppendError::HigherVote(higher))),
+            _ => Err(unreachable(io::Error::other("this leader commits nothing"))),
+        }
+    }
+
     /// Sends a heartbeat that is encoded as `append`, and answers the ping that comes back with it.
-    async fn heartbeat(
-        &mut self,
-        append: Vec<u8>,
-        option: &RPCOption,
-    ) -> Rpc<AppendResult<TypeConfig>> {
+    async fn heartbeat(&mut self, append: Vec<u8>) -> Rpc<AppendResult<TypeConfig>> {
         let read = |appended: &[u8]| messages::read_appended(appended).map_err(failed);
         // A leader that was upgraded too early must reach the older members, so that it can hand over to one.
         if self.network.cluster().is_none_or(|it| it.level() < Level::CARRIED_PINGS) {
-            return read(&self.call(kind::APPEND, append, option).await?.body);
+            return read(&self.call(kind::APPEND, append, Duration::ZERO).await?.body);
         }
         let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
-        let frame = self.call(kind::HEARTBEAT, body, option).await?;
+        let frame = self.call(kind::HEARTBEAT, body, Duration::ZERO).await?;
         let answer: HeartbeatAnswer = messages::read(&frame.body).map_err(failed)?;
         if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
             let pong = cluster.answer_ping(self.target, &ping);
@@ -170,11 +175,14 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Rpc<AppendResult<TypeConfig>> {
+        if self.network.cluster().is_some_and(|it| it.standing().is_stalled) {
+            return self.look_for_successor(request.vote).await;
+        }
         let mut body = Vec::new();
         messages::append(&request, self.network.clock.leader_time(), &mut body);
-        match self.heartbeat(body, &option).await? {
+        match self.heartbeat(body).await? {
             // The response to a heartbeat names no entry.
             Ok(_) => Ok(Ok(request.prev_log_id)),
             // Only heartbeats take this path. Their `prev_log_id` is an entry that the member has
@@ -226,18 +234,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let body = messages::ask_vote(&request);
-        let answer = self.call(kind::VOTE, body, &option).await?;
-        messages::read_voted(&answer.body).map_err(failed)
-    }
-
-    // The default implementation grants every pre-vote, which defeats their purpose.
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Rpc<VoteResponse<TypeConfig>> {
-        let body = messages::ask_vote(&request);
-        let answer = self.call(kind::PRE_VOTE, body, &option).await?;
+        let answer = self.call(kind::VOTE, body, option.hard_ttl()).await?;
         messages::read_voted(&answer.body).map_err(failed)
     }
 
@@ -285,7 +282,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
         let body = messages::transfer(&request);
-        let answer = self.call(kind::TRANSFER, body, &option).await?;
+        let answer = self.call(kind::TRANSFER, body, option.hard_ttl()).await?;
         messages::read_transferred(&answer.body).map_err(failed)
     }
 }

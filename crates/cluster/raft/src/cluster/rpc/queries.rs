@@ -25,12 +25,9 @@ async fn ask_read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     };
     // The leader first asks a quorum, so on a slow network each answer would exceed the limit of `ask`, however often it
     // was repeated. The pool ends a link that stays silent.
-    let asked = cluster.links.ask(
-        (leader, &address),
-        Purpose::Control,
-        kind::READ_INDEX,
-        messages::bytes(&scope),
-    );
+    let (request, work) =
+        ((kind::READ_INDEX, messages::bytes(&scope)), cluster.pace().allow(Duration::ZERO) * 2);
+    let asked = cluster.links.ask_for_work((leader, &address), Purpose::Control, request, work);
     let answer = tokio::select! {
         answer = asked => answer.filter(|it| it.kind == kind::READ_INDEX)?,
         () = cluster.leader_changed(leader) => return None,
@@ -61,7 +58,7 @@ pub(in crate::cluster) async fn ask(
     body: Vec<u8>,
 ) -> Option<bytes::Bytes> {
     let asked = cluster.links.ask(other, Purpose::Control, kind, body);
-    let answer = timeout(cluster.timing.answer_limit(), asked).await.ok()??;
+    let answer = timeout(cluster.timing.answer_limit(cluster.pace()), asked).await.ok()??;
     (answer.kind == kind).then_some(answer.body)
 }
 
@@ -105,7 +102,7 @@ impl Cluster {
             self.replica.applied_to(self.read_index(scope).await).await;
         };
         if self.lease.keeps_up() {
-            drop(timeout(self.timing.answer_limit(), observed).await);
+            drop(timeout(self.pace().allow(self.timing.answer_limit(self.pace())), observed).await);
         }
     }
 
@@ -126,7 +123,7 @@ impl Cluster {
         let Some((leader, address)) = self.other_leader() else { return };
         // The goodbye takes another link. If it overtook the ends of sessions, jobs that no worker has received would
         // count as attempts.
-        self.replica.own_ops_committed(self.timing.election_max).await;
+        self.replica.own_ops_committed(self.pace().allow(self.timing.election_max)).await;
         ask(self, (leader, &address), kind::GOODBYE, Vec::new()).await;
     }
 }
@@ -139,7 +136,10 @@ pub(in crate::cluster) async fn ask_admin(
 ) -> Option<Reply> {
     let body = beanpole_json::encode_request(request).ok()?;
     let asked = cluster.links.ask(member, Purpose::Control, kind::ADMIN, body);
-    let answer = timeout(ADMIN_TIMEOUT, asked).await.ok()?.filter(|it| it.kind == kind::ADMIN)?;
+    let answer = timeout(ADMIN_TIMEOUT + cluster.pace().round_trip * 2, asked)
+        .await
+        .ok()?
+        .filter(|it| it.kind == kind::ADMIN)?;
     beanpole_json::decode_reply(&answer.body).ok()
 }
 

@@ -21,6 +21,7 @@ const SLOW_FIX: &str =
     "check the disk for errors and other load, or move the data directory to a faster one";
 const QUORUM_FIX: &str =
     "check that most members are running and can reach each other, and that their disks work";
+const LINK_FIX: &str = "both are running, so check the network between them for lost packets, a wrong MTU and firewall rules";
 const CHECKPOINT_FIX: &str =
     "check the free space, the permissions of its data directory, and the kernel log";
 
@@ -47,6 +48,10 @@ impl Operator {
             let text = why.map(|why| format!("member {member} cannot write {effect}: {why}"));
             problems.extend(text.map(|text| ProblemKind::Checkpoint.found(text, CHECKPOINT_FIX)));
         }
+        problems.extend(health.half_connected_leader.map(|leader| {
+            let text = format!("member {member} hears member {leader}, which leads, but entries or commands do not pass between them");
+            ProblemKind::Unreachable.found(text, LINK_FIX)
+        }));
         if health.lacks_quorum {
             let text = format!("member {member} has no quorum, so it serves no clients");
             problems.push(ProblemKind::NoQuorum.found(text, QUORUM_FIX));

@@ -10,6 +10,7 @@ use beanpole_system::shell;
 const TRANSFER_IDLE_MAX: u64 = 60;
 
 const CHECKS: &str = "check its log, the firewall and the certificates";
+const RUNNING_FIX: &str = "that member is running, so check its load and its log, the network, the firewall and the certificates";
 const DNS_FIX: &str =
     "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
@@ -28,7 +29,8 @@ impl Operator {
                 // It may have been removed since the test.
                 let address = self.member.address_of(*target)?;
                 let text = format!("{members} cannot {verb} member {target} at {address}: {cause}");
-                Some(kind.found(text, fix))
+                let runs = kind == ProblemKind::Unreachable && self.member.is_running(*target);
+                Some(kind.found(text, if runs { RUNNING_FIX } else { fix }))
             };
             grouped(failures).filter_map(problem).collect::<Vec<_>>()
         };

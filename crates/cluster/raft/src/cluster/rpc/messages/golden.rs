@@ -206,6 +206,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("space", kind::SPACE),
         ("heartbeat", kind::HEARTBEAT),
         ("timer room", kind::TIMER_ROOM),
+        ("lean checkpoint", kind::LEAN_CHECKPOINT),
     ];
     golden::check(
         "crates/cluster/raft/src/golden/kinds.txt",
@@ -273,4 +274,10 @@ fn the_messages_about_disk_space_keep_their_bytes() {
         (SpaceReport { left_bytes: 300 }, SpaceAnswer { has_refused: true }),
     )];
     golden::check("crates/cluster/raft/src/golden/space.txt", &values, bytes, |body| read(body));
+}
+
+#[test]
+fn a_request_for_a_lean_checkpoint_keeps_its_bytes() {
+    let values = [("request", beanpole_datadir::LeanRequest { last: 7, file_bytes: 300 })];
+    golden::check("crates/cluster/raft/src/golden/lean.txt", &values, bytes, |body| read(body));
 }

@@ -1,0 +1,105 @@
+//! Takes the samples by which [`beanpole_coordination::progress`] judges this member, and acts on the verdict.
+
+use crate::cluster::Cluster;
+use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::failure_detector::Liveness;
+use beanpole_coordination::intake::Capacity;
+use beanpole_coordination::progress::{Lag, Progress, Role, Sample, Standing};
+use beanpole_system::clock::since_boot;
+use beanpole_system::offload::LARGE_BYTES;
+
+impl Cluster {
+    /// Judges the progress at `tick`, and tells the lease and the elections.
+    pub(super) fn judge_progress(&self, progress: &mut Progress, tick: u64) -> Standing {
+        let standing = progress.judge(tick, &self.sample());
+        let before = std::mem::replace(&mut *self.standing.lock(), standing);
+        if standing.is_stalled && !before.is_stalled {
+            tracing::warn!(target: "beanpole", "this leader commits nothing, so it lets the other members elect a new one");
+        }
+        self.elections.observe(self.log.ballot(), standing, since_boot());
+        self.lease.set_held_up(standing.disk >= DiskHealth::Hung || standing.lag >= Lag::Late);
+        self.lease.set_round_trip(standing.pace.round_trip);
+        if standing.disk == DiskHealth::Well {
+            self.lease.set_overtaken(false);
+        }
+        standing
+    }
+
+    fn sample(&self) -> Sample {
+        let round_trip = self.with_metrics(|metrics| {
+            let voters = metrics.membership_config.voter_ids();
+            voters.map(|voter| self.links.round_trip(voter).usual).max().unwrap_or_default()
+        });
+        let (committed, pace) = (self.committed_index(), self.pace());
+        let intake = self.intake.lock().state(pace, since_boot());
+        let (synced, flow) = (self.log.synced_index(), self.outbox.flow());
+        let large_op_bytes = if flow.sent_bytes > LARGE_BYTES { flow.sent_bytes } else { 0 };
+        Sample {
+            term: self.log.term(),
+            role: self.role(),
+            round_trip,
+            synced,
+            last: self.log.last_index(),
+            committed,
+            renewals: self.elections.renewals(),
+            ops_done: flow.steps,
+            has_ops: flow.is_awaited,
+            unsynced_large_bytes: self.log.large_bytes_after(synced),
+            uncommitted_large_bytes: self.log.large_bytes_after(committed).max(large_op_bytes),
+            is_backed_up: self.log.is_backed_up(),
+            holds_entries: intake != Capacity::Ready || self.lease.receives_snapshot(),
+            waits_for_space: self.log.waits_for_room() || intake == Capacity::Lacking,
+        }
+    }
+
+    fn role(&self) -> Role {
+        match self.leads() {
+            true if self.voter_count() == 1 => Role::Alone,
+            true if self.standing().is_stalled || self.leads_a_majority() => Role::Leader,
+            false if self.elections.has_contact(since_boot()) => Role::Follower,
+            _ => Role::Apart,
+        }
+    }
+
+    /// Transfers leadership because this member's disk is slow. Returns false if no follower has synced more of the
+    /// log. This member then cannot save its next vote, and applies nothing until it has, so it sends its agents away.
+    pub(super) async fn hand_over_for_disk(&self) -> bool {
+        let furthest = self.furthest_follower();
+        let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
+            return false;
+        };
+        tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
+        self.lease.set_overtaken(true);
+        self.host.lease_changed();
+        self.raft.trigger().transfer_leader(to).await.ok();
+        true
+    }
+
+    /// Transfers leadership if this member has no space for puts, and a quorum of the others has. A leader cannot refuse
+    /// the puts that they admit, so it would outgrow its files.
+    pub(super) async fn hand_over_for_space(&self) -> bool {
+        if self.store.gauges.has_room() {
+            return false;
+        }
+        let (roster, now) = (self.roster(), since_boot());
+        let mut fit = roster.all_voters();
+        fit.retain(|it| *it != self.member() && self.is_in_step(*it));
+        fit.retain(|it| self.shortages.space_reports.lock().has_space(*it, now));
+        let successor = fit.iter().copied().max_by_key(|it| self.matched(*it));
+        let Some(to) = successor.filter(|_| roster.is_quorum(&fit)) else { return false };
+        tracing::warn!(target: "beanpole", to, "this member's disk is full: transferring leadership");
+        self.raft.trigger().transfer_leader(to).await.ok();
+        true
+    }
+
+    /// On the leader, whether the waiting workers of `member` should get jobs. One that lags would deliver them late.
+    pub(super) fn liveness_for_workers(&self, member: u64, tick: u64) -> Liveness {
+        // Right after an election, no match index is known.
+        let lags = || self.matched(member).is_some_and(|at| Some(at) < self.applied_indexes.due());
+        match self.liveness(member, tick) {
+            _ if member == self.member() => Liveness::Alive,
+            Liveness::Alive if lags() => Liveness::Silent,
+            other => other,
+        }
+    }
+}
