@@ -6,7 +6,7 @@ readonly FIRST=(format links workflow deny tiers) FOREGROUND=(test) LAST=(chaos)
 # These need only CPU time, so they run at idle priority while the tests wait.
 readonly BACKGROUND=(sim clippy)
 
-readonly SIM_SEEDS=1..200
+readonly SIM_SEEDS=1..200 LIVENESS_SEEDS=1..40
 
 check_format() {
     cargo fmt --all --check
@@ -50,6 +50,7 @@ check_sim() {
     sim/run 1..3 --scenario all
     sim/run 1..5 --twice
     sim/run "$SIM_SEEDS"
+    sim/run "$LIVENESS_SEEDS" --liveness
 }
 
 check_clippy() {

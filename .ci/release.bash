@@ -52,6 +52,17 @@ check_seeds() {
     sim/run 1..10000
 }
 
+# A quorum serves beside faults that never heal.
+check_liveness() {
+    sim/run 1..2000 --liveness
+}
+
+# The same on real processes, for five minutes each. They mostly wait, so they run side by side.
+check_sickness() {
+    use_release
+    labelled_tests sickness 1800 --test-threads 9
+}
+
 # A cluster that the last release has created is upgraded member by member under load, and one goes back.
 check_upgrade() {
     chaos upgrade --production --seed 1 --faults none --out "$LOGS/upgrade"

@@ -130,7 +130,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} changed its leader more than 3 times in 10 minutes"
-          action: "Check for packet loss, paused processes and slow disks. On high-latency links, raise the election timeouts."
+          action: "Check for packet loss, paused processes and slow disks. The members' logs say why."
 
       # Protocol errors of a single client do not page anybody.
       - alert: BeanpolePutsRefused

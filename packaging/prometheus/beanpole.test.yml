@@ -133,7 +133,7 @@ tests:
           - exp_labels: { severity: warning, job: q }
             exp_annotations:
               summary: "q changed its leader more than 3 times in 10 minutes"
-              action: "Check for packet loss, paused processes and slow disks. On high-latency links, raise the election timeouts."
+              action: "Check for packet loss, paused processes and slow disks. The members' logs say why."
       - { eval_time: 13m, alertname: BeanpoleLeaderChanges, exp_alerts: [] }
 
   - name: no memory for more jobs

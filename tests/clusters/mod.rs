@@ -7,3 +7,5 @@ pub(crate) mod declared;
 pub(crate) mod manual;
 #[cfg(feature = "all-tests")]
 pub(crate) mod recovery;
+#[cfg(feature = "all-tests")]
+mod sickness;

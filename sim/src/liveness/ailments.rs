@@ -148,6 +148,14 @@ impl Strain {
         strain
     }
 
+    /// What clients have to bear. Distance alone does not move the leadership, so a far member may keep it.
+    pub fn beside(&self, ailments: &[(usize, Ailment)]) -> Self {
+        let distances =
+            ailments.iter().map(|(_, it)| if let Ailment::Far(millis) = it { *millis } else { 0 });
+        let furthest = distances.fold(self.latency_millis.1, u64::max);
+        Self { latency_millis: (self.latency_millis.0, furthest), ..self.clone() }
+    }
+
     /// The longest time for an fsync and a round trip, each with a pause or a retransmission, milliseconds.
     pub fn step_millis(&self) -> u64 {
         let retransmission = if self.loss_percent > 0 { 200 } else { 0 };

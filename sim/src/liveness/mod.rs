@@ -19,7 +19,6 @@ type Ailments = Vec<(usize, Ailment)>;
 /// Runs the phase, and heals everything. The main agent must be running.
 pub async fn run(cluster: &Rc<Cluster>) -> Result<()> {
     let (sickness, strain) = (Sickness::of(cluster), Strain::draw(cluster));
-    let bounds = Bounds::under(&strain);
     let mut members = cluster.members();
     shuffle(&mut members);
     if let Some(leader) = cluster.leader_now().await.filter(|_| once_in(2)) {
@@ -33,7 +32,7 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<()> {
     }
     let suffer = async |quorum: &[usize], ailments: &Ailments| {
         sickness.set(&strain, ailments);
-        let served = expect_service(cluster, quorum, bounds).await;
+        let served = expect_service(cluster, quorum, Bounds::under(&strain.beside(ailments))).await;
         served.with_context(|| format!("the quorum {quorum:?} beside {ailments:?}, {strain:?}"))
     };
     suffer(&members[..quorum_size], &ailments).await?;
@@ -54,7 +53,9 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<()> {
         let down = Ailment::Down(pick(&[Ending::Kill, Ending::PowerLoss]));
         let ailments = [&ailments[..], &[(returning, Ailment::FullDisk), (leaving, down)]].concat();
         sickness.set(&strain, &ailments);
-        let finished = burst::finish(cluster, &remaining, bounds.recovery).await;
+        let finished =
+            burst::finish(cluster, &remaining, Bounds::under(&strain.beside(&ailments)).recovery)
+                .await;
         finished.with_context(|| format!("{ailments:?}, {strain:?}"))?;
         observer::count("jobs finished with a full member in the quorum");
     }

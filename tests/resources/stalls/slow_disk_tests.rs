@@ -51,7 +51,7 @@ fn a_job_that_is_slow_to_write_causes_no_election() {
 
 #[test]
 #[ignore = "release: long"]
-fn the_timeouts_for_slow_disks_keep_the_leader() {
+fn a_raised_election_timeout_keeps_a_leader_with_a_slow_disk() {
     let _alone = alone();
     let settings = [
         "heartbeat_ms = 100",

@@ -115,7 +115,7 @@ impl Scenario {
             Self::FullDisk => disks::play(hosts, DiskFault::Full),
             Self::FailedSync => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Fails)),
             Self::HungDisk => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Hangs)),
-            Self::SlowDisk => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Slow)),
+            Self::SlowDisk => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Slow(Duration::from_millis(500)))),
             Self::PowerLoss => disks::play(hosts, DiskFault::Powerless),
         }
     }

@@ -1,7 +1,7 @@
 //! When a member asks for votes, and when it refuses them.
 //!
-//! A member defends its leader for [`Timing::election_max`] after each contact, unless the leader's process is gone, or the
-//! leader neglects it. As soon as it no longer does, it asks the others whether they would elect it. That pre-vote makes it
+//! A member defends its leader for [`Timing::election_max`] after each contact, unless the leader's process is gone.
+//! As soon as it no longer does, it asks the others whether they would elect it. That pre-vote makes it
 //! harmless to ask too early.
 //!
 //! When the term has risen, a member neither asks nor agrees to another election for a while, because that would abort the
@@ -122,7 +122,7 @@ impl Elections {
         self.state.lock().renewed_at = None;
     }
 
-    /// Notes that the leader of `term` has ended, or hands over. Another contact with it takes that back.
+    /// Notes that the process of the leader of `term` has ended. Another contact with it takes that back.
     pub fn give_up(&self, term: u64) {
         let mut state = self.state.lock();
         if state.contact.take_if(|(led, _)| *led <= term).is_some() {
@@ -207,8 +207,7 @@ impl Elections {
     }
 
     fn defends(&self, state: &State, now: Duration) -> bool {
-        let is_recent = state.contact_at().is_some_and(|at| now < at + self.timing.election_max);
-        is_recent && !state.standing.is_neglected
+        state.contact_at().is_some_and(|at| now < at + self.timing.election_max)
     }
 
     /// The time for the others to get a request, save their votes, and hear from the winner.

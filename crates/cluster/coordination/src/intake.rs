@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use super::timing::Pace;
 
-/// The least time without a commit after which a member concludes that the leader needs it.
+/// The least time without a commit after which a member concludes that the leader needs it. One that is behind waits longer,
+/// because a snapshot may let it skip the entries that do not fit.
 const NEEDED_AFTER: Duration = Duration::from_millis(300);
+const NEEDED_BEHIND_AFTER: Duration = Duration::from_secs(4);
 
 /// A member counts as holding entries for this long after it last did, while the leader opens a new link.
 const HOLD_LIFE: Duration = Duration::from_millis(500);
@@ -42,7 +44,7 @@ pub struct Offer {
     pub for_puts: Capacity,
     /// More jobs would get the process killed.
     pub is_memory_gone: bool,
-    /// The log is in its last file, and no checkpoint can free another.
+    /// These entries would use up the log's last file, and no checkpoint could free another.
     pub is_cornered: bool,
     /// The leader has stopped renewing leases, as it does when it commits nothing.
     pub is_leader_silent: bool,
@@ -71,8 +73,10 @@ impl Intake {
         let unchanged =
             self.hold.map(|hold| hold.committed).filter(|(index, _)| *index == committed);
         let (_, since) = unchanged.unwrap_or((committed, now));
-        let is_awaited = offer.last > committed || offer.is_leader_silent;
-        if is_awaited && now >= since + pace.allow(NEEDED_AFTER) {
+        let has_waited = |least: Duration| now >= since + pace.allow(least);
+        if offer.last > committed && has_waited(NEEDED_AFTER)
+            || offer.is_leader_silent && has_waited(NEEDED_BEHIND_AFTER)
+        {
             self.needed_at = Some(committed);
         }
         // The others have committed an entry without this member.
@@ -159,12 +163,13 @@ mod tests {
 
     #[test]
     fn a_member_is_needed_from_when_commits_stop_until_the_others_commit_without_it() {
-        for waiting in
-            [Offer { committed: 7, ..BEHIND }, Offer { is_leader_silent: true, ..BEHIND }]
-        {
+        for (waiting, wait) in [
+            (Offer { committed: 7, ..BEHIND }, 300),
+            (Offer { is_leader_silent: true, ..BEHIND }, 4_000),
+        ] {
             let mut intake = Intake::default();
             assert_eq!(
-                [0, 299, 300].map(|at| judge(&mut intake, waiting, at)),
+                [0, wait - 1, wait].map(|at| judge(&mut intake, waiting, at)),
                 [Lacking, Lacking, Ready]
             );
             let next = Offer { last: 31, committed: 30, synced: 30, ..BEHIND };

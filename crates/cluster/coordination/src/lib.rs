@@ -7,7 +7,7 @@
 //!   `schedule` when tubes get jobs by the wall clock.
 //! - This member: `lease` says whether it may answer clients, `progress` whether it and its leader get their work done,
 //!   `disk_health` how its disk is doing, `intake` which entries it can store, and `crowding` how fast it admits clients.
-//! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads,
+//! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads, `complaints` who is neglected,
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
 //!   members takes next. `quorum_space` says whether enough of them have disk space for puts.
 //! - Copies: `rollbacks` detects members that have lost acknowledged entries.
@@ -16,6 +16,7 @@ mod absence;
 pub mod applied_indexes;
 pub mod awaited_commits;
 pub mod clock;
+pub mod complaints;
 pub mod crowding;
 pub mod deferred_sync;
 pub mod disk_health;

@@ -22,8 +22,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// The least time without a commit after which a leader gives way.
 const STALLED_AFTER: Duration = Duration::from_millis(1_500);
 
-/// The least wait after which a follower is late. After twice its patience, it may be neglected.
+/// The least waits after which a follower is late, and neglected.
 const LATE_AFTER: Duration = Duration::from_millis(500);
+const NEGLECTED_AFTER: Duration = Duration::from_secs(1);
 
 /// The slowest rates at which a healthy disk writes a large entry, and a healthy link carries it, bytes per second.
 const WRITE_RATE_MIN: f64 = 16e6;
@@ -52,6 +53,8 @@ pub struct Sample {
     pub role: Role,
     /// The round trip to the furthest voter.
     pub round_trip: Duration,
+    /// The same without the time that lost packets and busy hosts add.
+    pub least_round_trip: Duration,
     /// The last entry on this member's disk.
     pub synced: u64,
     /// The last entry of its log.
@@ -146,13 +149,16 @@ impl Progress {
             () => Lag::InStep,
         };
         let delays_leader = !self.syncs.stalled().is_zero() || sample.holds_entries;
-        let neglect = match delays_leader {
-            true => Duration::ZERO,
-            false => longest.max(self.renewals.stalled()),
+        let unserved = self.arrivals.stalled().max(self.own_ops.stalled()).saturating_sub(transfer);
+        // A renewal needs no disk. And a leader that loses packets must not earn patience by that.
+        let distance = Pace {
+            round_trip: sample.least_round_trip.min(pace.round_trip),
+            commit: Duration::ZERO,
         };
-        let stalls = [&self.arrivals, &self.own_ops, &self.renewals].map(Wait::stalled);
-        let is_unserved =
-            !delays_leader && stalls.iter().any(|it| *it >= patience(STUCK_AFTER) + transfer);
+        let has_waited = |least: Duration| {
+            unserved >= patience(least) && !delays_leader
+                || self.renewals.stalled() >= distance.allow(least + self.extension)
+        };
         let judges_leader = !planted::is(Bug::HeartbeatsSuffice);
         let is_stalled = self.commits.stalled() >= patience(STALLED_AFTER) + transfer;
         let waits = [&self.syncs, &self.commits, &self.arrivals, &self.own_ops];
@@ -160,8 +166,8 @@ impl Progress {
             pace,
             is_stalled: is_stalled && sample.role == Role::Leader && judges_leader,
             lag,
-            is_neglected: neglect >= patience(LATE_AFTER) * 2 && judges_leader,
-            is_unserved,
+            is_neglected: has_waited(NEGLECTED_AFTER) && judges_leader,
+            is_unserved: has_waited(STUCK_AFTER),
             delays_leader,
             is_calm: waits.iter().all(|wait| wait.stalled().is_zero()),
             disk: self.judge_disk(tick, sample, pace),
@@ -178,6 +184,10 @@ impl Progress {
             [&mut self.arrivals, &mut self.own_ops, &mut self.renewals]
                 .into_iter()
                 .for_each(Wait::excuse);
+        }
+        // The leader may be stalled because of this member.
+        if sample.holds_entries || self.syncs.stalled() >= STALLED_AFTER / 2 {
+            self.renewals.excuse();
         }
         self.syncs.observe(tick, synced, last);
         self.commits.observe(tick, committed, last);

@@ -180,9 +180,9 @@ impl LogStore {
         entries >= UNSYNCED_ENTRIES_MAX || is_large
     }
 
-    /// The size of the entries that this process has appended, and not applied.
-    pub(super) fn unapplied_bytes(&self) -> u64 {
-        self.shared.state.lock().sizes.after(self.shared.applied.load(Ordering::Relaxed))
+    /// The size of the entries after `index` that this process has appended, and has not both synced and applied.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        self.shared.state.lock().sizes.after(index)
     }
 
     /// The last entry, on disk or not.

@@ -297,6 +297,7 @@ impl Opened {
             repair: Default::default(),
             shortages: Default::default(),
             intake: Mutex::default(),
+            complaints: Mutex::default(),
             known: Default::default(),
             identity,
             raft,

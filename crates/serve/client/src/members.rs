@@ -205,7 +205,8 @@ impl Members {
                 Ok(dialled) => {
                     said.clear();
                     (backoff, id) = (Backoff::new(), Some(dialled.member));
-                    self.serve(member, address, dialled, changes).await;
+                    let round_trip = *round_trip.lock();
+                    self.serve(member, address, (dialled, round_trip), changes).await;
                     hint = self.hint(id);
                     // The cached address is as old as the connection. DNS can answer during the backoff.
                     endpoint.refresh();
@@ -233,12 +234,12 @@ impl Members {
         self: &Arc<Self>,
         member: usize,
         address: &str,
-        dialled: Dialled,
+        (dialled, round_trip): (Dialled, Duration),
         security: watch::Receiver<Security>,
     ) {
         tracing::info!(%address, member = dialled.member, "connected to a member");
         self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
-        let (trunk, rest) = Trunk::new(member, dialled, self);
+        let (trunk, rest) = Trunk::new(member, dialled, round_trip, self);
         self.add(&trunk);
         let end = trunk.serve_while_trusted(self, rest, security).await;
         let sessions = trunk.sessions();

@@ -19,7 +19,7 @@ pub struct Options {
     pub lease: Duration,
     /// The timeout for connecting to a member, besides the measured round trips. At least 1 ms; 1 s by default.
     pub dial_timeout: Duration,
-    /// Fail over after this long without a response, if another member is reachable. At least
+    /// Fail over after this long and a round trip without a response, if another member is reachable. At least
     /// 10 ms; 500 ms by default.
     pub ping_limit: Duration,
     /// How long a session waits while no member is reachable, before it ends with

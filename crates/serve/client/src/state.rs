@@ -115,6 +115,8 @@ pub(super) struct Trunk {
     /// This member was last told that the client's certificate has expired.
     pub(super) has_reported_expiry: AtomicBool,
     pub(super) job_size_max: u32,
+    /// How long connecting has taken.
+    pub(super) round_trip: Duration,
     pub(super) stream: Stream,
     pub(super) output: Mutex<Output>,
     /// Wakes the task that writes: there is unsent output, or sessions wait for room.

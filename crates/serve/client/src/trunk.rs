@@ -10,6 +10,7 @@ mod keepalive;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use beanpole_protocol::trunk::{
     ChannelNumber, ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
@@ -60,7 +61,12 @@ pub(super) enum TrunkEnd {
 impl Trunk {
     /// A connection to a member that has said that it carries sessions.
     /// Also returns the input that has arrived already.
-    pub(super) fn new(member: usize, dialled: Dialled, members: &Members) -> (Arc<Self>, BytesMut) {
+    pub(super) fn new(
+        member: usize,
+        dialled: Dialled,
+        round_trip: Duration,
+        members: &Members,
+    ) -> (Arc<Self>, BytesMut) {
         let Dialled { stream, member: id, job_size_max, rest, view, offer } = dialled;
         let trunk = Arc::new(Self {
             id,
@@ -72,7 +78,7 @@ impl Trunk {
             has_reported_expiry: false.into(),
             member,
             job_size_max,
-
+            round_trip,
             stream,
             output: Mutex::default(),
             writer: Notify::new(),

@@ -1,8 +1,9 @@
 /* Preloaded into servers: the symbolic links "fails", "hangs" and "slow" in the directory SWITCHES each name a
- * directory, below which every fsync has that fault. */
+ * directory, below which every fsync has that fault. The link "delay" has the microseconds of a slow one. */
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,7 +17,8 @@ static int applies(const char *link, int fd) {
 
 static int sync_badly(long call, int fd) {
     while (applies(SWITCHES "/hangs", fd)) usleep(100000);
-    if (applies(SWITCHES "/slow", fd)) usleep(500000);
+    char delay[32] = "";
+    if (applies(SWITCHES "/slow", fd) && readlink(SWITCHES "/delay", delay, sizeof delay - 1) > 0) usleep(atoi(delay));
     if (applies(SWITCHES "/fails", fd)) {
         errno = EIO;
         return -1;

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -18,8 +19,8 @@ pub enum Defect {
     Fails,
     /// It waits until the fault ends.
     Hangs,
-    /// It takes 500 ms longer.
-    Slow,
+    /// It takes this much longer.
+    Slow(Duration),
 }
 
 /// A library for `LD_PRELOAD`, and its switches.
@@ -47,6 +48,12 @@ impl BadDisk {
 
     /// Gives `dir` the fault, in all processes that have the library.
     pub fn begin(&self, defect: Defect, dir: &Path) -> io::Result<()> {
+        if let Defect::Slow(delay) = defect {
+            let link = self.0.path().join("delay");
+            // It is missing unless the disk was slow before.
+            drop(fs::remove_file(&link));
+            symlink(delay.as_micros().to_string(), link)?;
+        }
         symlink(dir.canonicalize()?, self.switch(defect))
     }
 
@@ -59,7 +66,7 @@ impl BadDisk {
         self.0.path().join(match defect {
             Defect::Fails => "fails",
             Defect::Hangs => "hangs",
-            Defect::Slow => "slow",
+            Defect::Slow(_) => "slow",
         })
     }
 }

@@ -62,9 +62,7 @@ fn a_leader_that_was_given_up_and_is_heard_again_is_defended() {
 }
 
 #[test]
-fn a_neglected_member_asks_at_once_and_one_that_delays_its_leader_never() {
-    let neglected = Standing { is_neglected: true, ..Standing::default() };
-    assert_eq!(asks_at(&follower(), 1_000, (in_term(1), neglected), NEAR), Some(1_000));
+fn a_member_that_delays_its_leader_does_not_ask() {
     let delaying = Standing { delays_leader: true, ..Standing::default() };
     assert_eq!(asks_at(&follower(), 1_000, (in_term(1), delaying), NEAR), None);
 }

@@ -5,6 +5,7 @@ const IDLE: Sample = Sample {
     term: 1,
     role: Role::Leader,
     round_trip: Duration::ZERO,
+    least_round_trip: Duration::ZERO,
     synced: 7,
     last: 7,
     committed: 7,
@@ -106,7 +107,7 @@ fn a_follower_that_waits_is_late_and_then_neglected_unless_it_is_at_fault() {
         assert_eq!(fast_and_slow(waiting, |it| it.lag == Lag::Late), [Some(500), Some(3_500)]);
         assert_eq!(fast_and_slow(waiting, |it| it.is_unserved), [Some(5_000), Some(8_000)]);
         let neglected = |sample| fast_and_slow(sample, |it| it.is_neglected);
-        assert_eq!(neglected(waiting), [Some(1_000), Some(7_000)]);
+        assert_eq!(neglected(waiting), [Some(1_000), Some(4_000)]);
         assert_eq!(neglected(Sample { holds_entries: true, ..waiting }), [None; 2]);
         assert_eq!(neglected(Sample { synced: 6, ..waiting }), [None; 2]);
         assert_eq!(neglected(Sample { role: Role::Apart, ..waiting }), [None; 2]);
@@ -116,9 +117,10 @@ fn a_follower_that_waits_is_late_and_then_neglected_unless_it_is_at_fault() {
 }
 
 #[test]
-fn a_follower_without_renewals_is_neglected_until_the_term_ends() {
-    let mut progress = member(&Timing::default(), 0);
-    assert!(!progress.judge(249, &FOLLOWING).is_neglected);
-    assert!(progress.judge(250, &FOLLOWING).is_neglected);
+fn neither_slow_commits_nor_lost_packets_excuse_missing_renewals() {
+    let mut progress = member(&Timing::default(), 1_000);
+    let lossy = Sample { round_trip: Duration::from_secs(1), ..FOLLOWING };
+    assert!(!progress.judge(249, &lossy).is_neglected);
+    assert!(progress.judge(250, &lossy).is_neglected);
     assert!(!progress.judge(251, &Sample { term: 2, ..FOLLOWING }).is_neglected);
 }

@@ -23,6 +23,7 @@ use super::known_findings::KnownFindings;
 use super::repair_state::RepairState;
 use beanpole_coordination::applied_indexes::AppliedIndexes;
 use beanpole_coordination::clock::LogicalClock;
+use beanpole_coordination::complaints::Complaints;
 use beanpole_coordination::crowding::Crowding;
 use beanpole_coordination::elections::Elections;
 use beanpole_coordination::failure_detector::{FailureDetector, Liveness};
@@ -101,6 +102,7 @@ pub(crate) struct Cluster {
     pub(crate) elections: Elections,
     /// Notified when this member should ask for votes.
     pub(crate) want_campaign: Notify,
+    pub(crate) complaints: Mutex<Complaints>,
     pub(crate) failure_detector: FailureDetector,
     pub(crate) applied_indexes: AppliedIndexes,
     pub(crate) metrics: Mutex<Metrics>,

@@ -129,7 +129,7 @@ pub(crate) async fn dial(
     (limit, round_trip): (Duration, &Mutex<Duration>),
     security: &Security,
 ) -> Result<Dialled, DialError> {
-    let limit = limit + round_trip.lock().min(ROUND_TRIP_MAX) * ROUND_TRIPS_MAX;
+    let limit = limit + *round_trip.lock() * ROUND_TRIPS_MAX;
     let is_handshaking = AtomicBool::new(false);
     if let Some(path) = endpoint.name().strip_prefix("unix:") {
         let connect = || async { Ok(Socket::connect_unix(path.as_ref()).await?.into()) };
@@ -173,7 +173,7 @@ async fn dial_socket(
     let connect = || async {
         let began = since_boot();
         let stream = Socket::connect(socket).await?;
-        *round_trip.lock() = since_boot().saturating_sub(began);
+        *round_trip.lock() = since_boot().saturating_sub(began).min(ROUND_TRIP_MAX);
         stream.options().map_or(Ok(()), |it| it.set_send_buffer_size(UNSENT_BYTES_MAX))?;
         is_handshaking.store(true, Ordering::Relaxed);
         let secured = security.secure(stream.into(), address).await;

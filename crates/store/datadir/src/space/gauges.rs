@@ -326,9 +326,12 @@ impl StorageGauges {
         self.space.as_ref().map_or(Room::Owned, |space| space.room_for_entries(bytes, longest))
     }
 
-    /// True if the log is in its last file.
-    pub fn is_log_full(&self) -> bool {
-        self.space.as_ref().is_some_and(|space| space.wal.is_full())
+    /// True if the log would still have space for votes and a few more entries after so many bytes.
+    pub fn log_can_take(&self, bytes: u64) -> bool {
+        self.space.as_ref().is_none_or(|space| {
+            let unused = space.wal.state().spare_bytes + space.measured().free_for_new_files();
+            !space.wal.is_full() && bytes + space.unit / 2 <= unused
+        })
     }
 
     /// True if a checkpoint may not fit into the owned files.

@@ -46,6 +46,9 @@ pub struct ProblemView {
     pub kind: String,
     /// What is wrong.
     pub text: String,
+    /// What the operator is advised to do.
+    #[serde(default)]
+    pub fix: String,
 }
 
 /// The state of a member at the last entry that it has applied.

@@ -20,14 +20,25 @@ tun = os.open('/dev/net/tun', os.O_RDWR | os.O_NONBLOCK)
 fcntl.ioctl(tun, 0x400454ca, struct.pack('16sH14x', name.encode(), 0x1001))
 subprocess.run(['ip', 'link', 'set', name, 'up', 'txqueuelen', '10000'], check=True)
 chance, count, late, free = random.Random(int(seed)), itertools.count(), [], {}
-plain = 0, 0, 0, None, 0
+plain, kinds = (0, 0, 0, None, 0, None, None), {}
 all_ways, ends, their_ways = plain, set(), plain
 print('ready', flush=True)
+def kind_of(packet):
+    if packet[9] != 6:
+        return 0
+    sender = packet[12:16] + packet[20:22]
+    link = frozenset([sender, packet[16:20] + packet[22:24]])
+    data, known = packet[20 + (packet[32] >> 4) * 4:], kinds.get(link)
+    if data.startswith(b'bnpl') and not isinstance(known, bytes):
+        kinds[link] = sender
+    elif data and known == sender and not data.startswith(b'bnpl'):
+        kinds[link] = data[0]
+    return kinds.get(link, 0)
 def take(packet, now):
     way = packet[12:20]
     worse = way[:4] in ends or way[4:] in ends
-    delay, jitter, loss, rate, buffer = their_ways if worse else all_ways
-    if chance.random() < loss:
+    delay, jitter, loss, rate, buffer, longest, lost_kind = their_ways if worse else all_ways
+    if kind_of(packet) == lost_kind or len(packet) > (longest or 65536) or chance.random() < loss:
         return
     if rate:
         begin = max(now, free.get(way, now))
@@ -72,6 +83,10 @@ pub struct Way {
     pub lost_percent: u8,
     /// The bandwidth in each direction between two members. `None` without a limit.
     pub bytes_per_second: Option<u32>,
+    /// Longer packets are lost without an error, as behind a tunnel that filters ICMP.
+    pub packet_bytes_max: Option<u16>,
+    /// The packets of links with this purpose are lost. The switch must have seen their handshakes, without TLS.
+    pub lost_links: Option<u8>,
 }
 
 impl Way {
@@ -89,6 +104,8 @@ impl Way {
             jitter: self.jitter + next.jitter,
             lost_percent: self.lost_percent.max(next.lost_percent),
             bytes_per_second: rates.min(),
+            packet_bytes_max: self.packet_bytes_max.into_iter().chain(next.packet_bytes_max).min(),
+            lost_links: self.lost_links.or(next.lost_links),
         }
     }
 
@@ -97,7 +114,7 @@ impl Way {
         let [delay, jitter, buffer] =
             [self.delay, self.jitter, BUFFER].map(|time| time.as_secs_f64());
         let lost = f64::from(self.lost_percent) / 100.0;
-        json!([delay, jitter, lost, self.bytes_per_second, buffer])
+        json!([delay, jitter, lost, self.bytes_per_second, buffer, self.packet_bytes_max, self.lost_links])
     }
 }
 

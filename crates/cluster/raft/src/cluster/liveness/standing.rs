@@ -1,4 +1,4 @@
-//! Takes the samples by which [`beanpole_coordination::progress`] judges this member, and acts on the verdict.
+//! Takes the samples by which [`beanpole_coordination::progress`] judges this member.
 
 use crate::cluster::Cluster;
 use beanpole_coordination::disk_health::DiskHealth;
@@ -26,9 +26,11 @@ impl Cluster {
     }
 
     fn sample(&self) -> Sample {
-        let round_trip = self.with_metrics(|metrics| {
-            let voters = metrics.membership_config.voter_ids();
-            voters.map(|voter| self.links.round_trip(voter).usual).max().unwrap_or_default()
+        let (round_trip, least_round_trip) = self.with_metrics(|metrics| {
+            let times = metrics.membership_config.voter_ids().map(|it| self.links.round_trip(it));
+            times.fold(Default::default(), |(usual, least), it| {
+                (it.usual.max(usual), it.least.max(least))
+            })
         });
         let (committed, pace) = (self.committed_index(), self.pace());
         let intake = self.intake.lock().state(pace, since_boot());
@@ -38,6 +40,7 @@ impl Cluster {
             term: self.log.term(),
             role: self.role(),
             round_trip,
+            least_round_trip,
             synced,
             last: self.log.last_index(),
             committed,
@@ -59,37 +62,6 @@ impl Cluster {
             false if self.elections.has_contact(since_boot()) => Role::Follower,
             _ => Role::Apart,
         }
-    }
-
-    /// Transfers leadership because this member's disk is slow. Returns false if no follower has synced more of the
-    /// log. This member then cannot save its next vote, and applies nothing until it has, so it sends its agents away.
-    pub(super) async fn hand_over_for_disk(&self) -> bool {
-        let furthest = self.furthest_follower();
-        let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
-            return false;
-        };
-        tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
-        self.lease.set_overtaken(true);
-        self.host.lease_changed();
-        self.raft.trigger().transfer_leader(to).await.ok();
-        true
-    }
-
-    /// Transfers leadership if this member has no space for puts, and a quorum of the others has. A leader cannot refuse
-    /// the puts that they admit, so it would outgrow its files.
-    pub(super) async fn hand_over_for_space(&self) -> bool {
-        if self.store.gauges.has_room() {
-            return false;
-        }
-        let (roster, now) = (self.roster(), since_boot());
-        let mut fit = roster.all_voters();
-        fit.retain(|it| *it != self.member() && self.is_in_step(*it));
-        fit.retain(|it| self.shortages.space_reports.lock().has_space(*it, now));
-        let successor = fit.iter().copied().max_by_key(|it| self.matched(*it));
-        let Some(to) = successor.filter(|_| roster.is_quorum(&fit)) else { return false };
-        tracing::warn!(target: "beanpole", to, "this member's disk is full: transferring leadership");
-        self.raft.trigger().transfer_leader(to).await.ok();
-        true
     }
 
     /// On the leader, whether the waiting workers of `member` should get jobs. One that lags would deliver them late.

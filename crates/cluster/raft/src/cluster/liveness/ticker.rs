@@ -26,8 +26,8 @@ use beanpole_queue::{Incarnation, MemberId, Part};
 use beanpole_system::clock::since_boot;
 use beanpole_system::{periodic, task};
 
-/// The minimum interval between leadership transfers that a slow or full disk triggers.
-const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
+/// The minimum interval between two attempts of a leader to give way.
+const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 
 /// The interval for comparing digests and resuming interrupted membership changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,8 +80,7 @@ struct Ticker {
     was_calm: bool,
     round_at: u64,
     checked_at: u64,
-    /// The last leadership transfer that the disk triggered.
-    handed_over_at: u64,
+    gives_way_from: u64,
     has_logged_difference: bool,
 }
 
@@ -115,6 +114,7 @@ impl Ticker {
         if is_new_role && led_term.is_some() {
             cluster.failure_detector.begin_term(tick);
             cluster.reachability.reset();
+            *cluster.complaints.lock() = Default::default();
         }
         self.begin_round_if_due(cluster, is_new_role);
         if cluster.meets_others() {
@@ -156,6 +156,9 @@ impl Ticker {
             // An error means that openraft has ended, which `Node::failed` notices.
             cluster.raft.trigger().heartbeat().await.ok();
         }
+        if tick >= self.gives_way_from && cluster.give_way_if_due().await {
+            self.gives_way_from = tick + ticks(HAND_OVER_PAUSE);
+        }
         // Logical time does not advance before this leader has taken over, or while it has no
         // quorum.
         let Some(lease_start) = cluster.lease_start(tick).filter(|_| cluster.inbox.is_open())
@@ -185,13 +188,6 @@ impl Ticker {
                 cluster.correct_address().await;
                 cluster.finish_left_over().await;
             }));
-        }
-        let is_slow = cluster.standing().disk >= DiskHealth::Slow;
-        if tick - self.handed_over_at >= ticks(HAND_OVER_PAUSE)
-            && (is_slow && cluster.hand_over_for_disk().await
-                || is_check && cluster.hand_over_for_space().await)
-        {
-            self.handed_over_at = tick;
         }
         if !cluster.is_pinged_by_all(tick) {
             return 0;

@@ -142,7 +142,11 @@ async fn answer_vote(cluster: &Cluster, peer: Peer, frame: Frame) -> (u8, Vec<u8
     if cluster.is_superseded(peer) {
         return cluster.reject_clone(peer, &frame);
     }
-    answered(frame.kind, vote(cluster, peer, &frame).await)
+    let complains = frame.kind == kind::HEARTBEAT && cluster.standing().is_neglected;
+    answered(
+        if complains { kind::NEGLECTED } else { frame.kind },
+        vote(cluster, peer, &frame).await,
+    )
 }
 
 async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {

@@ -52,15 +52,19 @@ impl Cluster {
         let (log, gauges, memory) = (&self.log, &self.store.gauges, self.replica.memory());
         let (synced, is_overfull) = (log.synced_index(), memory.is_overfull());
         let is_memory_gone = is_overfull && memory.is_nearly_gone();
+        let bytes = request.entries.iter().map(entry_bytes).sum::<usize>() as u64;
+        let for_puts = self.capacity_for_puts(request, bytes, is_overfull);
+        // Without memory, no entry is applied, and so no checkpoint is made.
+        let cannot_checkpoint =
+            for_puts == Capacity::Lacking || is_memory_gone || gauges.is_outgrown();
         Offer {
             last: request.entries.last().map_or(0, |entry| entry.log_id.index),
             committed: self.committed_index().max(request.leader_commit.map_or(0, |it| it.index)),
             synced,
             is_disk_busy: log.is_saving_vote() || synced < earlier.min(log.last_index()),
-            for_puts: self.capacity_for_puts(request, is_overfull),
+            for_puts,
             is_memory_gone,
-            // Without memory, no entry is applied, and so no checkpoint is made.
-            is_cornered: gauges.is_log_full() && (gauges.is_outgrown() || is_memory_gone),
+            is_cornered: cannot_checkpoint && !gauges.log_can_take(log.bytes_after(synced) + bytes),
             is_leader_silent: !self.elections.is_heard(since_boot()),
         }
     }
@@ -68,17 +72,14 @@ impl Cluster {
     fn capacity_for_puts(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
+        bytes: u64,
         is_overfull: bool,
     ) -> Capacity {
         let Some(longest) = request.entries.iter().filter_map(longest_body).max() else {
             return Capacity::Ready;
         };
-        let bytes = request.entries.iter().map(entry_bytes).sum::<usize>() as u64;
-        let in_files = match self
-            .store
-            .gauges
-            .room_for_entries(bytes + self.log.unapplied_bytes(), longest as u64)
-        {
+        let bytes = bytes + self.log.bytes_after(self.replica.applied_index());
+        let in_files = match self.store.gauges.room_for_entries(bytes, longest as u64) {
             Room::Owned => Capacity::Ready,
             Room::Growing => Capacity::Pending,
             Room::Missing => Capacity::Lacking,

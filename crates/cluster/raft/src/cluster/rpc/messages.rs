@@ -60,6 +60,9 @@ pub(in crate::cluster) mod kind {
     pub(crate) const TIMER_ROOM: u8 = 25;
     /// From a member that has no space for the next entries. Members of 0.7.0 refuse it.
     pub(crate) const LEAN_CHECKPOINT: u8 = 26;
+    /// The response to a `HEARTBEAT` from a follower that its leader neglects. The body is the usual one, and a leader of
+    /// 0.7.0 takes it as that.
+    pub(crate) const NEGLECTED: u8 = 27;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }

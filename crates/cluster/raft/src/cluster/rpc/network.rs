@@ -35,6 +35,7 @@ use beanpole_coordination::rollbacks::Rollbacks;
 use beanpole_datadir::snapshot::{self, Call, CallError};
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
 use beanpole_queue::Level;
+use beanpole_system::clock::since_boot;
 use beanpole_system::simulated::reached;
 
 /// The backoff after a failed attempt to connect for a snapshot.
@@ -156,6 +157,9 @@ impl MemberClient {
         let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
         let frame = self.call(kind::HEARTBEAT, body, Duration::ZERO).await?;
         let answer: HeartbeatAnswer = messages::read(&frame.body).map_err(failed)?;
+        if let Some(cluster) = self.network.cluster().filter(|_| frame.kind == kind::NEGLECTED) {
+            cluster.complaints.lock().note(self.target, since_boot());
+        }
         if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
             let pong = cluster.answer_ping(self.target, &ping);
             let has_no_news = pong.leads && !pong.differs && !pong.removed;

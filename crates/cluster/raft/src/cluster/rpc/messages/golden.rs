@@ -207,6 +207,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("heartbeat", kind::HEARTBEAT),
         ("timer room", kind::TIMER_ROOM),
         ("lean checkpoint", kind::LEAN_CHECKPOINT),
+        ("neglected", kind::NEGLECTED),
     ];
     golden::check(
         "crates/cluster/raft/src/golden/kinds.txt",

@@ -1,0 +1,55 @@
+//! A leader hands over if the others would serve better without it.
+
+use crate::cluster::Cluster;
+use beanpole_coordination::disk_health::DiskHealth;
+use beanpole_coordination::roster::Members;
+use beanpole_system::clock::since_boot;
+use beanpole_system::simulated::reached;
+
+impl Cluster {
+    /// Begins a transfer if there is a reason and a successor, and returns whether it has.
+    pub(super) async fn give_way_if_due(&self) -> bool {
+        let (to, reason) = if let Some(to) = self.successor_with_faster_disk() {
+            // This member cannot save its next vote, and applies nothing until it has, so it sends its agents away.
+            self.lease.set_overtaken(true);
+            self.host.lease_changed();
+            (to, "this member's disk is stalled")
+        } else if let Some(to) = self.successor_with_space() {
+            (to, "this member's disk is full")
+        } else if let Some(to) = self.successor_among(&self.complaints.lock().members(since_boot()))
+        {
+            (to, "commands or leases do not pass between this member and the others")
+        } else {
+            return false;
+        };
+        reached("leader gave way");
+        tracing::error!(target: "beanpole", to, "{reason}: transferring leadership");
+        self.raft.trigger().transfer_leader(to).await.ok();
+        true
+    }
+
+    /// The others must have committed more than this member has synced. Otherwise their disks are no faster.
+    fn successor_with_faster_disk(&self) -> Option<u64> {
+        let is_outrun = self.standing().disk >= DiskHealth::Slow
+            && self.committed_index() > self.log.synced_index();
+        is_outrun.then(|| Some(self.furthest_follower()?.0))?
+    }
+
+    /// A leader cannot refuse the puts that the others admit, so it would outgrow its files.
+    fn successor_with_space(&self) -> Option<u64> {
+        if self.store.gauges.has_room() {
+            return None;
+        }
+        let mut fit = self.roster().all_voters();
+        fit.retain(|it| *it != self.member() && self.is_in_step(*it));
+        fit.retain(|it| self.shortages.space_reports.lock().has_space(*it, since_boot()));
+        self.successor_among(&fit)
+    }
+
+    /// The voter with the longest log among these other members, if they are a quorum.
+    fn successor_among(&self, members: &Members) -> Option<u64> {
+        let roster = Some(members).filter(|it| !it.is_empty()).map(|_| self.roster())?;
+        let voters = members & &roster.all_voters();
+        voters.into_iter().max_by_key(|it| self.matched(*it)).filter(|_| roster.is_quorum(members))
+    }
+}
