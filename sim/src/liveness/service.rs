@@ -14,8 +14,14 @@ use crate::world::{Usage, millis, once_in, size_of, sleep, timeout};
 /// The pause between two jobs, milliseconds.
 const REST: u64 = 300;
 
-/// A process keeps growing if it gains this much in each half of a span of good service.
-const GROWTH: Usage = Usage { bytes: 512 << 10, tasks: 4, sockets: 4 };
+/// A process that gains this much in half a span of good service is watched for as long as it goes on like that.
+const GROWTH: Usage = Usage { bytes: 512 << 10, tasks: 2, sockets: 2 };
+
+/// Bounded caches and the simulated disk stop growing before they have gained this much.
+const GROWTH_MAX: Usage = Usage { bytes: 48 << 20, tasks: 24, sockets: 24 };
+
+type Measure = fn(&Usage) -> i64;
+const MEASURES: [Measure; 3] = [|it| it.bytes, |it| it.tasks, |it| it.sockets];
 
 /// The times that follow from the delays, milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -106,8 +112,11 @@ pub async fn expect_service(cluster: &Cluster, quorum: &[usize], bounds: Bounds)
 
 async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> Result<()> {
     let mut pair = within(bounds.command, "connection", Pair::connect(cluster)).await?;
-    let (first_term, mut usages) = (term(cluster, quorum), vec![usage_of_all(cluster)]);
-    for _ in 0..2 {
+    let (first_term, first) = (term(cluster, quorum), usage_of_all(cluster));
+    let mut growing =
+        Vec::from_iter((0..first.len()).flat_map(|place| MEASURES.map(|of| (place, of))));
+    let (span_end, mut last) = (millis() + bounds.span, first.clone());
+    while millis() < span_end || !growing.is_empty() {
         let end = millis() + bounds.span / 2;
         while millis() < end {
             pair.pass_job(bounds.command).await?;
@@ -116,21 +125,19 @@ async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> 
             }
             sleep(REST).await;
         }
-        usages.push(usage_of_all(cluster));
-    }
-    for (place, (machine, first)) in usages[0].iter().enumerate() {
-        let steps = [*first, usages[1][place].1, usages[2][place].1];
-        let measures: [fn(&Usage) -> i64; 3] = [|it| it.bytes, |it| it.tasks, |it| it.sockets];
-        let keeps_growing = |of: &fn(&Usage) -> i64| {
-            steps.windows(2).all(|step| of(&step[1]) - of(&step[0]) >= of(&GROWTH))
-        };
-        if measures.iter().any(keeps_growing) {
-            bail!(std::io::Error::other(format!("machine {machine} keeps growing: {steps:?}")));
+        let now = usage_of_all(cluster);
+        growing.retain(|(place, of)| of(&now[*place].1) - of(&last[*place].1) >= of(&GROWTH));
+        for (place, of) in &growing {
+            let ((machine, before), (_, after)) = (first[*place], now[*place]);
+            let is_bounded = of(&after) - of(&before) < of(&GROWTH_MAX);
+            ensure!(is_bounded, "machine {machine} keeps growing, from {before:?} to {after:?}");
         }
+        last = now;
     }
     Ok(())
 }
 
+/// Each member and the agent, with what its process holds.
 pub fn usage_of_all(cluster: &Cluster) -> Vec<(usize, Usage)> {
     let of = |machine: usize| {
         // The kernel of a frozen process still accepts connections for it.

@@ -20,7 +20,8 @@ fn put(client: &mut Client, bytes: usize) -> Vec<String> {
 
 #[track_caller]
 fn finish(client: &mut Client, ids: &[String]) {
-    let commands: String = ids.iter().map(|id| format!("reserve-job {id}\r\ndelete {id}\r\n")).collect();
+    let commands: String =
+        ids.iter().map(|id| format!("reserve-job {id}\r\ndelete {id}\r\n")).collect();
     client.send(commands.as_bytes()).expect("the agent reads");
     for id in ids {
         let reply = client.reply_line().expect("the agent answers");
@@ -57,7 +58,10 @@ fn outlast(is_leader_full: bool) {
     finish(&mut agent.client(), &remaining);
     let group = cluster.memory_group(full).ok();
     let (kills, peak) = (group.map(|it| it.oom_kills()), group.and_then(|it| it.peak_bytes()));
-    println!("a full member that has led: {is_leader_full}, {tally:?}, finished {:.1?} after the kill, OOM kills {kills:?}, peak with page cache {peak:?}", now() - killed_at);
+    println!(
+        "a full member that has led: {is_leader_full}, {tally:?}, finished {:.1?} after the kill, OOM kills {kills:?}, peak with page cache {peak:?}",
+        now() - killed_at
+    );
     assert!(kills.unwrap_or(0) == 0 && cluster.is_running(full), "{}", cluster.logs());
 }
 

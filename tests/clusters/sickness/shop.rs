@@ -3,7 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Agent, Client, Cluster, ClusterOptions, cluster_options, now, number_from_environment};
+use crate::support::{
+    Agent, Client, Cluster, ClusterOptions, cluster_options, now, number_from_environment,
+};
 
 /// One job in so many is larger than a packet.
 const LARGE_ONCE_IN: u32 = 10;
@@ -54,7 +56,8 @@ impl Shop {
             let body = "x".repeat(if self.jobs.is_multiple_of(LARGE_ONCE_IN) { 3_000 } else { 10 });
             let began = now();
             let id = loop {
-                let reply = self.producer.put("0 0 600", body.as_bytes()).expect("the agent answers");
+                let reply =
+                    self.producer.put("0 0 600", body.as_bytes()).expect("the agent answers");
                 match reply.strip_prefix("INSERTED ") {
                     Some(id) => break id.to_owned(),
                     None => tally.refused_puts += 1,

@@ -28,9 +28,11 @@ fn bear(name: &str, mut cluster: Cluster, begin: impl FnOnce(&mut Cluster)) -> V
 fn bear_fsyncs_of(millis: u64) {
     let disk = BadDisk::build().expect("cc works");
     let environment = vec![("LD_PRELOAD".to_owned(), disk.library().display().to_string())];
-    let cluster = Cluster::start_with(ClusterOptions { environment, ..default_options() }).expect("it starts");
+    let cluster = Cluster::start_with(ClusterOptions { environment, ..default_options() })
+        .expect("it starts");
     let begin = |_: &mut Cluster| {
-        disk.begin(Defect::Slow(Duration::from_millis(millis)), Path::new("/")).expect("it is ours");
+        disk.begin(Defect::Slow(Duration::from_millis(millis)), Path::new("/"))
+            .expect("it is ours");
     };
     assert_eq!(bear(&format!("fsyncs of {millis} ms"), cluster, begin), ["disk-slow"; 3]);
 }
@@ -58,13 +60,19 @@ fn fsyncs_of_a_second_get_no_put_refused() {
 #[ignore = "release: sickness"]
 fn round_trips_of_300_ms_get_no_put_refused() {
     let distance = Way::of_round_trip(Duration::from_millis(1));
-    let cluster = match Cluster::start_with(ClusterOptions { has_cables: true, distance, ..default_options() }) {
+    let cluster = match Cluster::start_with(ClusterOptions {
+        has_cables: true,
+        distance,
+        ..default_options()
+    }) {
         Ok(cluster) => cluster,
         Err(why) => return left_out(&format!("a slow network: {why}")),
     };
     let begin = |cluster: &mut Cluster| {
         cluster.move_clients_away().expect("it has a distance");
-        cluster.worsen(&[0, 1, 2], Way::of_round_trip(Duration::from_millis(299))).expect("it has a switch");
+        cluster
+            .worsen(&[0, 1, 2], Way::of_round_trip(Duration::from_millis(299)))
+            .expect("it has a switch");
     };
     assert_eq!(bear("round trips of 300 ms", cluster, begin), [""; 0]);
 }

@@ -115,7 +115,10 @@ impl Scenario {
             Self::FullDisk => disks::play(hosts, DiskFault::Full),
             Self::FailedSync => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Fails)),
             Self::HungDisk => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Hangs)),
-            Self::SlowDisk => disks::play(hosts, DiskFault::Syncs(bad_disk, Defect::Slow(Duration::from_millis(500)))),
+            Self::SlowDisk => disks::play(
+                hosts,
+                DiskFault::Syncs(bad_disk, Defect::Slow(Duration::from_millis(500))),
+            ),
             Self::PowerLoss => disks::play(hosts, DiskFault::Powerless),
         }
     }

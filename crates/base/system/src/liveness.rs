@@ -109,12 +109,18 @@ mod tests {
     #[tokio::test]
     async fn an_idle_connection_is_probed_each_minute_and_outlasts_two_hours_of_silence() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
-        let socket = Socket::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
+        let socket =
+            Socket::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
         let options = socket.options().expect("it is a real socket");
-        let linux = TcpKeepalive::new().with_time(Duration::from_hours(2)).with_interval(Duration::from_secs(75));
+        let linux = TcpKeepalive::new()
+            .with_time(Duration::from_hours(2))
+            .with_interval(Duration::from_secs(75));
         options.set_tcp_keepalive(&linux.with_retries(9)).expect("it is a TCP socket");
         keep_open(&socket).expect("it is a TCP socket");
         let times = [options.tcp_keepalive_time().ok(), options.tcp_keepalive_interval().ok()];
-        assert_eq!((times, options.tcp_keepalive_retries().ok()), ([Some(IDLE_INTERVAL); 2], Some(PROBES_MAX)));
+        assert_eq!(
+            (times, options.tcp_keepalive_retries().ok()),
+            ([Some(IDLE_INTERVAL); 2], Some(PROBES_MAX))
+        );
     }
 }

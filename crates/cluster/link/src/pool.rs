@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::dial::{dial, dial_socket};
 use super::error::{DialError, LinkError};
@@ -21,6 +21,7 @@ use super::frame::Frame;
 use super::identity::{LocalIdentity, Purpose};
 use super::round_trips::{RoundTrip, RoundTrips};
 use super::stream::Link;
+use beanpole_system::clock::since_boot;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::task;
 
@@ -80,8 +81,8 @@ struct Request {
 struct Asked {
     id: u64,
     work: Duration,
-    /// When it was sent, if the answer waits for nothing but the network.
-    measured_from: Option<Instant>,
+    /// The boot time of its sending, if the answer waits for nothing but the network.
+    measured_from: Option<Duration>,
     answer: oneshot::Sender<Frame>,
 }
 
@@ -260,7 +261,7 @@ impl Dialer {
                 writer.feed(kind, id, &body);
                 writer.flush().await?;
                 let is_quick = work.is_zero() && asked.iter().all(|it| it.work.is_zero());
-                let measured_from = (is_quick && purpose == Purpose::Heartbeat).then(Instant::now);
+                let measured_from = (is_quick && purpose == Purpose::Heartbeat).then(since_boot);
                 asked.push_back(Asked { id, work, measured_from, answer });
             }
             tokio::select! {
@@ -269,7 +270,7 @@ impl Dialer {
                     let misanswered = LinkError::Misanswered { asked: id, answered: frame.id };
                     let first = asked.pop_front().filter(|it| it.id == frame.id).ok_or(misanswered)?;
                     if let Some(sent) = first.measured_from {
-                        self.round_trips.add(member, sent.elapsed());
+                        self.round_trips.add(member, since_boot().saturating_sub(sent));
                     }
                     if let Some(second) = asked.front() {
                         silence.set(patience(second.work));

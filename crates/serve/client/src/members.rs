@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use super::error::End;
 use super::pace::Backoff;
 use super::security::Security;
-use super::state::{Detached, Members, Roster, SharedSession, Trunk};
-use super::trunk::{DialError, Dialled, dial};
+use super::state::{Detached, Members, Record, Roster, SharedSession, Trunk};
+use super::trunk::{DialError, Dialled, TrunkEnd, dial};
 use beanpole_system::clock::since_boot;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random::{self, jittered};
@@ -38,6 +38,9 @@ const DENIED_ROUNDS: u64 = 2;
 
 /// A member must have been connected for so many rounds before sessions of others move to it.
 const ROUNDS_BEFORE_MOVES: u32 = 3;
+
+/// How long sessions avoid a member whose connection has fallen silent. It may answer pings, and lose only large packets.
+const SHUNNED_FOR: Duration = Duration::from_secs(4);
 
 /// The most sessions that move in one round to a member that has returned.
 const MOVES_PER_ROUND_MAX: usize = 64;
@@ -180,6 +183,7 @@ impl Members {
         let mut said = String::new();
         // The id of the member that was last found here.
         let mut id = None;
+        let mut shunned_until = Duration::ZERO;
         while self.addresses.borrow()[member] == address {
             let mut changes = self.security.subscribe();
             let security = changes.borrow_and_update().clone();
@@ -205,8 +209,10 @@ impl Members {
                 Ok(dialled) => {
                     said.clear();
                     (backoff, id) = (Backoff::new(), Some(dialled.member));
-                    let round_trip = *round_trip.lock();
-                    self.serve(member, address, (dialled, round_trip), changes).await;
+                    let record = Record { round_trip: *round_trip.lock(), shunned_until };
+                    if let TrunkEnd::Silent = self.serve(member, address, (dialled, record), changes).await {
+                        shunned_until = since_boot() + SHUNNED_FOR;
+                    }
                     hint = self.hint(id);
                     // The cached address is as old as the connection. DNS can answer during the backoff.
                     endpoint.refresh();
@@ -234,18 +240,19 @@ impl Members {
         self: &Arc<Self>,
         member: usize,
         address: &str,
-        (dialled, round_trip): (Dialled, Duration),
+        (dialled, record): (Dialled, Record),
         security: watch::Receiver<Security>,
-    ) {
+    ) -> TrunkEnd {
         tracing::info!(%address, member = dialled.member, "connected to a member");
         self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
-        let (trunk, rest) = Trunk::new(member, dialled, round_trip, self);
+        let (trunk, rest) = Trunk::new(member, dialled, record, self);
         self.add(&trunk);
         let end = trunk.serve_while_trusted(self, rest, security).await;
         let sessions = trunk.sessions();
         tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
         self.remove(&trunk);
         task::spawn(trunk.give_up());
+        end
     }
 
     /// All clients lose a member or get a hint at the same time, and their TLS handshakes together would stall it.

@@ -115,8 +115,7 @@ pub(super) struct Trunk {
     /// This member was last told that the client's certificate has expired.
     pub(super) has_reported_expiry: AtomicBool,
     pub(super) job_size_max: u32,
-    /// How long connecting has taken.
-    pub(super) round_trip: Duration,
+    pub(super) record: Record,
     pub(super) stream: Stream,
     pub(super) output: Mutex<Output>,
     /// Wakes the task that writes: there is unsent output, or sessions wait for room.
@@ -140,6 +139,15 @@ pub(super) struct Trunk {
     pub(super) is_refusing: AtomicBool,
     /// For how many rounds it has been connected.
     pub(super) rounds: AtomicU32,
+}
+
+/// What the earlier connections to a member have shown.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Record {
+    /// How long connecting has taken.
+    pub(super) round_trip: Duration,
+    /// Until this boot time, other members are preferred, because the last connection has fallen silent.
+    pub(super) shunned_until: Duration,
 }
 
 /// What a connection has still to send.

@@ -10,7 +10,6 @@ mod keepalive;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use beanpole_protocol::trunk::{
     ChannelNumber, ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
@@ -24,7 +23,8 @@ use tokio::sync::{Notify, watch};
 
 pub(super) use self::dial::{DialError, Dialled, Hint, dial};
 use super::security::Security;
-use super::state::{Channels, Members, SharedSession, Trunk};
+use super::state::{Channels, Members, Record, SharedSession, Trunk};
+use beanpole_system::clock::since_boot;
 
 /// With this much unsent output, bytes, sessions send no more. One frame may exceed it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
@@ -64,7 +64,7 @@ impl Trunk {
     pub(super) fn new(
         member: usize,
         dialled: Dialled,
-        round_trip: Duration,
+        record: Record,
         members: &Members,
     ) -> (Arc<Self>, BytesMut) {
         let Dialled { stream, member: id, job_size_max, rest, view, offer } = dialled;
@@ -78,7 +78,7 @@ impl Trunk {
             has_reported_expiry: false.into(),
             member,
             job_size_max,
-            round_trip,
+            record,
             stream,
             output: Mutex::default(),
             writer: Notify::new(),
@@ -129,7 +129,7 @@ impl Trunk {
 
     /// Whether a session is better carried by another.
     pub(super) fn is_in_trouble(&self) -> bool {
-        self.is_silent() || self.is_refusing.load(Ordering::Relaxed)
+        self.is_silent() || self.is_refusing.load(Ordering::Relaxed) || since_boot() < self.record.shunned_until
     }
 
     /// Counts a round of the client's watch. Returns how many there were before.

@@ -45,7 +45,8 @@ fn fast_and_slow(sample: Sample, is_reached: fn(Standing) -> bool) -> [Option<u1
 
 #[test]
 fn an_idle_member_stays_well() {
-    let has_concern = |it| it != Standing { pace: it.pace, is_calm: true, ..Standing::default() };
+    let has_concern =
+        |it: Standing| it != Standing { pace: it.pace, is_calm: true, ..Standing::default() };
     for role in [Role::Apart, Role::Alone, Role::Leader, Role::Follower] {
         assert_eq!(fast_and_slow(Sample { role, ..IDLE }, has_concern), [None; 2], "{role:?}");
     }

@@ -55,7 +55,7 @@ struct Pings {
 impl Trunk {
     /// Pings the member until it does not answer.
     pub(super) async fn until_silent(&self, members: &Members) {
-        let limit = members.options.ping_limit + self.round_trip;
+        let limit = members.options.ping_limit + self.record.round_trip;
         let rounds = limit.as_secs().div_ceil(PING_INTERVAL_MAX.as_secs());
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX).max(ROUNDS_PER_LIMIT);
         let round = (limit / rounds).max(Duration::from_millis(1));

@@ -52,6 +52,10 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
+    fn should_grow_for(&self, need: u64) -> bool {
+        need > self.grows_at && self.capacity < self.potential
+    }
+
     pub(super) fn free_for_new_files(&self) -> u64 {
         if self.lacks_inodes { 0 } else { self.free }
     }
@@ -247,6 +251,9 @@ impl OwnedSpace {
         if segment > measured.log.file_bytes.max(available) {
             return Room::Missing;
         }
+        if measured.should_grow_for(need) {
+            self.wanted.notify_one();
+        }
         if need <= measured.capacity {
             return Room::Owned;
         }
@@ -271,9 +278,7 @@ impl OwnedSpace {
         }
         let is_new_length = self.longest_body.fetch_max(longest, Relaxed) < longest;
         let fits_log = self.segment_for(longest) <= measured.log.file_bytes;
-        if !fits_log && is_new_length
-            || need > measured.grows_at && measured.capacity < measured.potential
-        {
+        if !fits_log && is_new_length || measured.should_grow_for(need) {
             self.wanted.notify_one();
         }
         match (need <= measured.capacity, fits_log) {

@@ -114,7 +114,15 @@ impl Way {
         let [delay, jitter, buffer] =
             [self.delay, self.jitter, BUFFER].map(|time| time.as_secs_f64());
         let lost = f64::from(self.lost_percent) / 100.0;
-        json!([delay, jitter, lost, self.bytes_per_second, buffer, self.packet_bytes_max, self.lost_links])
+        json!([
+            delay,
+            jitter,
+            lost,
+            self.bytes_per_second,
+            buffer,
+            self.packet_bytes_max,
+            self.lost_links
+        ])
     }
 }
 

@@ -130,10 +130,8 @@ impl Cluster {
         if !until(self.timing.vote_limit() / 2, || !self.log.is_saving_vote()).await {
             return Err("this member is saving a vote".to_owned());
         }
-        // A delayed request of a transfer must not depose a leader that was elected meanwhile.
-        let is_successor = asked.is_transfer && self.log.term() < asked.request.vote.leader_id.term;
         let defends = self.leads_a_majority() || self.elections.defends_leader(since_boot());
-        match self.log.vote().filter(|_| defends && !is_successor) {
+        match self.log.vote().filter(|_| defends && !asked.succeeds(self.log.term())) {
             Some(own) => Ok(VoteResponse::new(own, self.log.last_id(), false)),
             None => self.give_vote_to(asked.request).await,
         }

@@ -2,7 +2,6 @@
 
 use crate::cluster::Cluster;
 use beanpole_coordination::disk_health::DiskHealth;
-use beanpole_coordination::roster::Members;
 use beanpole_system::clock::since_boot;
 use beanpole_system::simulated::reached;
 
@@ -16,8 +15,7 @@ impl Cluster {
             (to, "this member's disk is stalled")
         } else if let Some(to) = self.successor_with_space() {
             (to, "this member's disk is full")
-        } else if let Some(to) = self.successor_among(&self.complaints.lock().members(since_boot()))
-        {
+        } else if let Some(to) = self.successor_of_neglected() {
             (to, "commands or leases do not pass between this member and the others")
         } else {
             return false;
@@ -40,16 +38,16 @@ impl Cluster {
         if self.store.gauges.has_room() {
             return None;
         }
-        let mut fit = self.roster().all_voters();
-        fit.retain(|it| *it != self.member() && self.is_in_step(*it));
-        fit.retain(|it| self.shortages.space_reports.lock().has_space(*it, since_boot()));
-        self.successor_among(&fit)
+        let has_space = |it: &u64| self.shortages.space_reports.lock().has_space(*it, since_boot());
+        let others = self.roster().all_voters().into_iter().filter(|it| *it != self.member());
+        others.filter(|it| self.is_in_step(*it) && has_space(it)).max_by_key(|it| self.matched(*it))
     }
 
-    /// The voter with the longest log among these other members, if they are a quorum.
-    fn successor_among(&self, members: &Members) -> Option<u64> {
-        let roster = Some(members).filter(|it| !it.is_empty()).map(|_| self.roster())?;
-        let voters = members & &roster.all_voters();
-        voters.into_iter().max_by_key(|it| self.matched(*it)).filter(|_| roster.is_quorum(members))
+    /// If the members that complain are a quorum, the one with the longest log.
+    fn successor_of_neglected(&self) -> Option<u64> {
+        let members = self.complaints.lock().members(since_boot());
+        let roster =
+            (!members.is_empty()).then(|| self.roster()).filter(|it| it.is_quorum(&members))?;
+        (&members & &roster.all_voters()).into_iter().max_by_key(|it| self.matched(*it))
     }
 }

@@ -40,6 +40,9 @@ const LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the response to a snapshot waits for the log's fsync.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a chunk waits for an earlier one. Otherwise a hung disk would keep one more link open with each attempt.
+const RECEIVER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long a response that repeats the previous one is buffered. A request that only advances the
 /// commit index gets such a response, which would wake the leader for nothing.
 const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
@@ -221,7 +224,10 @@ async fn heartbeat(cluster: &Cluster, body: &Bytes) -> Result<AppendResult<TypeC
 /// Handles one chunk of a snapshot. All links share one receiver.
 async fn answer_snapshot(cluster: &Cluster, frame: Frame) -> (u8, Vec<u8>) {
     cluster.lease.note_snapshot();
-    let mut receiver = cluster.receiver.lock().await;
+    let Ok(mut receiver) = tokio::time::timeout(RECEIVER_TIMEOUT, cluster.receiver.lock()).await
+    else {
+        return (kind::SNAPSHOT, snapshot::refused(&"this member's disk is stalled"));
+    };
     let Some(receiver) = receiver.as_mut() else {
         let why = "cannot accept a snapshot without a data directory";
         return (kind::SNAPSHOT, snapshot::refused(&why));

@@ -136,7 +136,15 @@ struct AskVoteMessage {
 pub(in crate::cluster) struct AskedVote {
     pub(in crate::cluster) request: VoteRequest<TypeConfig>,
     /// The leader of the preceding term has transferred its leadership to the candidate.
-    pub(in crate::cluster) is_transfer: bool,
+    is_transfer: bool,
+}
+
+impl AskedVote {
+    /// Whether the candidate may replace a live leader of `term`. A delayed request of a transfer must not depose one that
+    /// was elected meanwhile.
+    pub(in crate::cluster) fn succeeds(&self, term: u64) -> bool {
+        self.is_transfer && term < self.request.vote.leader_id.term
+    }
 }
 
 #[derive(Serialize, Deserialize)]

@@ -31,6 +31,7 @@ use crate::log_store::LogStore;
 use crate::types::{SnapshotData, SnapshotOf, TypeConfig, Vote};
 use beanpole_coordination::awaited_commits::AwaitedCommits;
 use beanpole_coordination::clock::LogicalClock;
+use beanpole_coordination::failure_detector::Liveness;
 use beanpole_coordination::rollbacks::Rollbacks;
 use beanpole_datadir::snapshot::{self, Call, CallError};
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
@@ -136,6 +137,19 @@ impl MemberClient {
         answer.ok_or_else(|| unreachable(io::Error::from(io::ErrorKind::NotConnected)))
     }
 
+    /// A member whose pings arrive, but not its `answer` to a heartbeat, cannot complain itself. It counts as if it had.
+    fn note_complaint(&self, answer: Option<&Frame>, sent_at: Duration) {
+        let Some(cluster) = self.network.cluster() else { return };
+        let now = since_boot();
+        let is_link_lost = || {
+            now >= sent_at + cluster.timing.link_silence_max()
+                && cluster.liveness(self.target, cluster.lease.tick()) == Liveness::Alive
+        };
+        if answer.map_or_else(is_link_lost, |it| it.kind == kind::NEGLECTED) {
+            cluster.complaints.lock().note(self.target, now);
+        }
+    }
+
     /// Takes the place of the heartbeat of a stalled leader, which would keep the others from electing a better one. A pre-vote
     /// changes nothing, and its answer shows whether they have.
     async fn look_for_successor(&self, own: Vote) -> Rpc<AppendResult<TypeConfig>> {
@@ -155,11 +169,11 @@ impl MemberClient {
             return read(&self.call(kind::APPEND, append, Duration::ZERO).await?.body);
         }
         let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
-        let frame = self.call(kind::HEARTBEAT, body, Duration::ZERO).await?;
+        let sent_at = since_boot();
+        let frame = self.call(kind::HEARTBEAT, body, Duration::ZERO).await;
+        self.note_complaint(frame.as_ref().ok(), sent_at);
+        let frame = frame?;
         let answer: HeartbeatAnswer = messages::read(&frame.body).map_err(failed)?;
-        if let Some(cluster) = self.network.cluster().filter(|_| frame.kind == kind::NEGLECTED) {
-            cluster.complaints.lock().note(self.target, since_boot());
-        }
         if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
             let pong = cluster.answer_ping(self.target, &ping);
             let has_no_news = pong.leads && !pong.differs && !pong.removed;

@@ -46,8 +46,12 @@ fn of_raft() -> Vec<Message> {
         ask_vote(&request)
     };
     let voted_with = |last, granted| voted(&VoteResponse::new(RaftVote::new(5, 3), last, granted));
-    let ask_again: fn(&[u8]) -> _ =
-        |body| read_ask_vote(body).map(|it| ask_vote(&it.for_voter(RaftVote::new_committed(4, 2))));
+    let ask_again: fn(&[u8]) -> _ = |body| {
+        read_ask_vote(body).map(|AskedVote { request, is_transfer }| {
+            let leadership_transfer_from = is_transfer.then(|| RaftVote::new_committed(4, 2));
+            ask_vote(&VoteRequest { leadership_transfer_from, ..request })
+        })
+    };
     let vote_again: fn(&[u8]) -> _ = |body| read_voted(body).map(|response| voted(&response));
     let move_to = TransferLeaderRequest::new(RaftVote::new_committed(4, 2), 3, Some(log_id(AT)));
     vec![
@@ -230,9 +234,8 @@ fn a_transfer_ends_only_the_lease_of_a_leader_of_an_earlier_term() {
     for (is_transfer, own_term, ends_lease) in
         [(true, 3, true), (true, 4, true), (true, 5, false), (true, 6, false), (false, 4, false)]
     {
-        let own = RaftVote::new_committed(own_term, 2);
         let asked = AskedVote { request: VoteRequest::new(RaftVote::new(5, 3), None), is_transfer };
-        assert_eq!(asked.for_voter(own).leadership_transfer_from, ends_lease.then_some(own));
+        assert_eq!(asked.succeeds(own_term), ends_lease);
     }
 }
 
