@@ -10,32 +10,64 @@ const JOBS: usize = 100;
 const JOB_BYTES: usize = 40_000;
 const REMAINING_JOBS: usize = 10;
 const TUBE: &str = "ops.burst";
+const REMAINING_TUBE: &str = "ops.remaining";
 
 /// The pause before the next attempt, milliseconds.
 const RETRY: u64 = 500;
 
 /// Puts the burst through the agent, and deletes it. Returns the small jobs that remain.
-pub async fn work_off(cluster: &Cluster) -> Result<Vec<u64>> {
-    let mut client = cluster.client(AGENT).await?;
-    client.enter(TUBE).await?;
-    let mut ids = put_all(&mut client, REMAINING_JOBS, 10).await?;
-    ids.extend(put_all(&mut client, JOBS, JOB_BYTES).await?);
-    delete_all(&mut client, &ids.split_off(REMAINING_JOBS)).await?;
-    Ok(ids)
+///
+/// It may move the leadership, so each part is repeated for up to `limit` milliseconds.
+pub async fn work_off(cluster: &Cluster, limit: u64) -> Result<Vec<u64>> {
+    let remaining = repeat(cluster, limit, async |client| {
+        client.enter(REMAINING_TUBE).await?;
+        put_all(client, REMAINING_JOBS, 10).await
+    });
+    let remaining = remaining.await?;
+    let burst = repeat(cluster, limit, async |client| {
+        client.enter(TUBE).await?;
+        delete_ready(client).await?;
+        let ids = put_all(client, JOBS, JOB_BYTES).await?;
+        delete_all(client, &ids).await
+    });
+    burst.await.map(|()| remaining)
 }
 
 /// Deletes these jobs through the agent within `limit` milliseconds.
 pub async fn finish(cluster: &Cluster, ids: &[u64], limit: u64) -> Result<()> {
     let deadline = millis() + limit;
-    loop {
-        let attempt = async { delete_all(&mut cluster.client(AGENT).await?, ids).await };
-        match attempt.await {
-            Err(error) if is_interruption(&error) && millis() < deadline => sleep(RETRY).await,
-            ended => break ended.context("workers cannot finish the remaining jobs")?,
-        }
-    }
+    let finished = repeat(cluster, limit, async |client| delete_all(client, ids).await);
+    finished.await.context("workers cannot finish the remaining jobs")?;
     ensure!(millis() <= deadline, "workers have finished {} ms late", millis() - deadline);
     Ok(())
+}
+
+/// Repeats an interrupted `attempt` on a new connection, for up to `limit` milliseconds.
+async fn repeat<T>(
+    cluster: &Cluster,
+    limit: u64,
+    attempt: impl AsyncFn(&mut Client) -> Result<T>,
+) -> Result<T> {
+    let deadline = millis() + limit;
+    loop {
+        match async { attempt(&mut cluster.client(AGENT).await?).await }.await {
+            Err(error) if is_interruption(&error) && millis() < deadline => sleep(RETRY).await,
+            ended => return ended,
+        }
+    }
+}
+
+/// Deletes what an interrupted attempt has left of the burst.
+async fn delete_ready(client: &mut Client) -> Result<()> {
+    client.send(&vec!["reserve-with-timeout 0"; JOBS].join("\r\n")).await?;
+    let mut ids = Vec::new();
+    for _ in 0..JOBS {
+        ids.extend(id_in(&client.reply().await?, "RESERVED").ok());
+    }
+    match ids.is_empty() {
+        true => Ok(()),
+        false => delete_all(client, &ids).await,
+    }
 }
 
 /// Puts jobs of that size all at once, and returns their ids.

@@ -38,7 +38,9 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<()> {
     suffer(&members[..quorum_size], &ailments).await?;
     let mut remaining = Vec::new();
     if ailments.iter().any(|(_, ailment)| ailment.is_of_disk()) {
-        remaining = burst::work_off(cluster).await.with_context(|| format!("{ailments:?}"))?;
+        let limit = Bounds::under(&strain.beside(&ailments)).recovery;
+        remaining =
+            burst::work_off(cluster, limit).await.with_context(|| format!("{ailments:?}"))?;
         suffer(&members[..quorum_size], &ailments).await?;
     }
 

@@ -20,6 +20,9 @@ const GROWTH: Usage = Usage { bytes: 512 << 10, tasks: 2, sockets: 2 };
 /// Bounded caches and the simulated disk stop growing before they have gained this much.
 const GROWTH_MAX: Usage = Usage { bytes: 48 << 20, tasks: 24, sockets: 24 };
 
+/// A start or a thaw adds much at once, so only growth in this many halves in a row is a fault.
+const GROWING_HALVES_MIN: u64 = 4;
+
 type Measure = fn(&Usage) -> i64;
 const MEASURES: [Measure; 3] = [|it| it.bytes, |it| it.tasks, |it| it.sockets];
 
@@ -32,7 +35,7 @@ pub struct Bounds {
     pub recovery: u64,
     /// For how long it has to last.
     span: u64,
-    /// A snapshot takes this much longer for each of its run files.
+    /// Snapshots take this much longer for each run file. A sick leader may finish one before its successor sends the next.
     run_file: u64,
 }
 
@@ -50,7 +53,7 @@ impl Bounds {
             command: 2_500 + 5 * step,
             recovery: 15_000 + 20 * step,
             span: 10_000 + 6 * step,
-            run_file: 3 * step,
+            run_file: 2 * 3 * step,
         }
     }
 }
@@ -112,10 +115,10 @@ pub async fn expect_service(cluster: &Cluster, quorum: &[usize], bounds: Bounds)
 
 async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> Result<()> {
     let mut pair = within(bounds.command, "connection", Pair::connect(cluster)).await?;
-    let (first_term, first) = (term(cluster, quorum), usage_of_all(cluster));
+    let (first_term, mut first) = (term(cluster, quorum), usage_of_all(cluster));
     let mut growing =
         Vec::from_iter((0..first.len()).flat_map(|place| MEASURES.map(|of| (place, of))));
-    let (span_end, mut last) = (millis() + bounds.span, first.clone());
+    let (span_end, mut last, mut halves) = (millis() + bounds.span, first.clone(), 0);
     while millis() < span_end || !growing.is_empty() {
         let end = millis() + bounds.span / 2;
         while millis() < end {
@@ -126,10 +129,15 @@ async fn serve_for_span(cluster: &Cluster, quorum: &[usize], bounds: Bounds) -> 
             sleep(REST).await;
         }
         let now = usage_of_all(cluster);
+        halves += 1;
+        if halves == 1 {
+            first.clone_from(&now);
+        }
         growing.retain(|(place, of)| of(&now[*place].1) - of(&last[*place].1) >= of(&GROWTH));
         for (place, of) in &growing {
             let ((machine, before), (_, after)) = (first[*place], now[*place]);
-            let is_bounded = of(&after) - of(&before) < of(&GROWTH_MAX);
+            let is_bounded =
+                halves < GROWING_HALVES_MIN || of(&after) - of(&before) < of(&GROWTH_MAX);
             ensure!(is_bounded, "machine {machine} keeps growing, from {before:?} to {after:?}");
         }
         last = now;

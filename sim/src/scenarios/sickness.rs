@@ -190,7 +190,7 @@ pub(super) async fn a_full_member_catches_up_within_its_files() -> Result<()> {
         (Sickness::of(&cluster), Strain::none(&cluster), pick(&cluster.members()));
     sickness.set(&strain, &[(full, Ailment::FullDisk)]);
     sleep(2_000).await;
-    let remaining = burst::work_off(&cluster).await?;
+    let remaining = burst::work_off(&cluster, 0).await?;
     sleep(pick(&[0, 5_000])).await;
     let dead = (cluster.leader().await?, Ailment::Down(Ending::Kill));
     sickness.set(&strain, &[(full, Ailment::FullDisk), dead]);

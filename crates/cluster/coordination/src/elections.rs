@@ -31,6 +31,9 @@ const SAVING_MAX: Duration = Duration::from_secs(3);
 const DOUBLINGS_MAX: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// A member that has asked for a pre-vote counts as looking for a leader for this long.
+const CANDIDATE_LIFE: Duration = Duration::from_secs(2);
+
 /// What this member knows of the leader and of past elections.
 #[derive(Debug)]
 pub struct Elections {
@@ -66,6 +69,8 @@ struct State {
     patient_until: Duration,
     /// Since when it has defended no leader, and has waited for no election.
     free_since: Option<Duration>,
+    /// When another member last asked for a pre-vote.
+    asked_at: Option<Duration>,
 }
 
 impl State {
@@ -128,6 +133,16 @@ impl Elections {
         if state.contact.take_if(|(led, _)| *led <= term).is_some() {
             state.electing_until = Duration::ZERO;
         }
+    }
+
+    /// Notes that another member has asked for a pre-vote.
+    pub fn note_candidate(&self, now: Duration) {
+        self.state.lock().asked_at = Some(now);
+    }
+
+    /// True if another member is looking for a leader.
+    pub fn hears_candidate(&self, now: Duration) -> bool {
+        self.state.lock().asked_at.is_some_and(|at| now < at + CANDIDATE_LIFE)
     }
 
     /// Asks for no votes for a few heartbeats, because this member has begun an election that its vote does not show yet.

@@ -10,7 +10,7 @@ use super::timing::{Pace, Timing};
 use super::wait::Wait;
 use beanpole_planted::{self as planted, Bug};
 
-/// A disk is slow if the others have committed an entry, and it takes [`SLOW_FACTOR`] times as long, within these limits.
+/// A disk is slow if it takes [`SLOW_FACTOR`] times as long for an entry as the others, within these limits.
 const SLOW_AFTER: Duration = Duration::from_millis(300);
 const SLOW_AFTER_MAX: Duration = Duration::from_secs(8);
 const SLOW_FACTOR: u32 = 8;
@@ -61,6 +61,13 @@ pub struct Sample {
     pub last: u64,
     /// The last entry that the cluster has committed. This member may lack it.
     pub committed: u64,
+    /// The last entry that the fastest other member has synced. It is `committed` unless this member leads, and the others
+    /// could form a quorum.
+    pub furthest: u64,
+    /// A sum that grows while this leader's voters get committed entries.
+    pub caught_up: u64,
+    /// A voter is taking a snapshot from this leader.
+    pub sends_snapshot: bool,
     /// How often the leader has renewed this member's lease.
     pub renewals: u64,
     /// A counter that grows when the leader takes this member's ops.
@@ -98,7 +105,7 @@ pub struct Standing {
     pub pace: Pace,
     /// How this member's disk is doing.
     pub disk: DiskHealth,
-    /// This leader commits nothing although entries wait, so it acts as if it had no quorum.
+    /// This leader commits nothing although entries wait, and no voter is catching up. It acts as if it had no quorum.
     pub is_stalled: bool,
     /// How far this follower is behind.
     pub lag: Lag,
@@ -113,13 +120,15 @@ pub struct Standing {
 }
 
 /// What the earlier beats have shown.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Progress {
     extension: Duration,
     term: u64,
     space: SpaceWatch,
     syncs: Wait,
     commits: Wait,
+    fastest_syncs: Wait,
+    catch_ups: Wait,
     arrivals: Wait,
     own_ops: Wait,
     renewals: Wait,
@@ -128,9 +137,7 @@ pub struct Progress {
 impl Progress {
     /// Nothing has been seen yet.
     pub fn new(timing: &Timing) -> Self {
-        let [syncs, commits, arrivals, own_ops, renewals] = Default::default();
-        let (extension, space) = (timing.extension(), SpaceWatch::default());
-        Self { extension, term: 0, space, syncs, commits, arrivals, own_ops, renewals }
+        Self { extension: timing.extension(), ..Self::default() }
     }
 
     /// Adds the sample of `tick`, and judges it.
@@ -149,7 +156,9 @@ impl Progress {
             () => Lag::InStep,
         };
         let delays_leader = !self.syncs.stalled().is_zero() || sample.holds_entries;
-        let unserved = self.arrivals.stalled().max(self.own_ops.stalled()).saturating_sub(transfer);
+        // While nothing is committed, only the leader can tell whether a member is catching up, so it judges itself.
+        let passed_over = self.own_ops.stalled().saturating_sub(self.commits.stalled());
+        let unserved = self.arrivals.stalled().max(passed_over).saturating_sub(transfer);
         // A renewal needs no disk. And a leader that loses packets must not earn patience by that.
         let distance = Pace {
             round_trip: sample.least_round_trip.min(pace.round_trip),
@@ -160,7 +169,8 @@ impl Progress {
                 || self.renewals.stalled() >= distance.allow(least + self.extension)
         };
         let judges_leader = !planted::is(Bug::HeartbeatsSuffice);
-        let is_stalled = self.commits.stalled() >= patience(STALLED_AFTER) + transfer;
+        let idle = self.commits.stalled().min(self.catch_ups.stalled());
+        let is_stalled = idle >= patience(STALLED_AFTER) + transfer;
         let waits = [&self.syncs, &self.commits, &self.arrivals, &self.own_ops];
         Standing {
             pace,
@@ -179,6 +189,10 @@ impl Progress {
         let is_new_term = std::mem::replace(&mut self.term, sample.term) != sample.term;
         if is_new_term || sample.role == Role::Apart {
             self.commits.excuse();
+            self.fastest_syncs.excuse();
+        }
+        if sample.sends_snapshot {
+            self.catch_ups.excuse();
         }
         if is_new_term || sample.role != Role::Follower {
             [&mut self.arrivals, &mut self.own_ops, &mut self.renewals]
@@ -191,6 +205,8 @@ impl Progress {
         }
         self.syncs.observe(tick, synced, last);
         self.commits.observe(tick, committed, last);
+        self.fastest_syncs.observe(tick, sample.furthest, last);
+        self.catch_ups.observe(tick, sample.caught_up, sample.caught_up + 1);
         self.arrivals.observe(tick, last, committed);
         self.own_ops.observe(tick, ops_done, ops_done + u64::from(sample.has_ops));
         self.renewals.observe(tick, renewals, renewals + 1);
@@ -200,14 +216,14 @@ impl Progress {
         let writing = time_for(sample.unsynced_large_bytes, WRITE_RATE_MIN);
         let stalled = self.syncs.stalled().saturating_sub(writing);
         let patience = |least: Duration| least + self.extension * 2 + pace.commit * 3;
-        let slow_after = (pace.commit * SLOW_FACTOR).min(SLOW_AFTER_MAX);
+        let slow_after = (self.fastest_syncs.peak() * SLOW_FACTOR).min(SLOW_AFTER_MAX);
         let slow_after = slow_after.max(SLOW_AFTER + self.extension) + writing;
         let is_far_behind = self.syncs.age() >= slow_after || sample.is_backed_up;
         match () {
             () if self.space.is_full(tick, sample.waits_for_space) => DiskHealth::Full,
             () if stalled >= patience(STUCK_AFTER) => DiskHealth::Stuck,
             () if stalled >= patience(HUNG_AFTER) => DiskHealth::Hung,
-            () if is_far_behind && sample.committed > sample.synced => DiskHealth::Slow,
+            () if is_far_behind && sample.furthest > sample.synced => DiskHealth::Slow,
             () => DiskHealth::Well,
         }
     }

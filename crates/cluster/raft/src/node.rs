@@ -244,19 +244,23 @@ impl Opened {
         Box::pin(self.launch(host))
     }
 
-    async fn launch(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
-        let Self { store, clock, incarnation, memory, outbox, lease, meeting, .. } = self;
-        let member = incarnation.member().0;
-        let log_bytes = memory.scarcity.scale(memory.log.limit);
-        let log = LogStore::new(&store.log, Arc::clone(&clock), log_bytes);
-        let replica = Arc::new(Replica::new(
-            Arc::clone(&incarnation),
-            Arc::clone(&clock),
+    fn replica(&self, log: &LogStore, host: &Arc<dyn SessionHost>) -> Replica {
+        Replica::new(
+            Arc::clone(&self.incarnation),
+            Arc::clone(&self.clock),
             log.clone(),
-            Arc::clone(&outbox),
-            Arc::clone(&host),
-            Arc::clone(&store.state),
-        ));
+            Arc::clone(&self.outbox),
+            Arc::clone(host),
+            Arc::clone(&self.store.state),
+        )
+    }
+
+    async fn launch(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
+        let log_bytes = self.memory.scarcity.scale(self.memory.log.limit);
+        let log = LogStore::new(&self.store.log, Arc::clone(&self.clock), log_bytes);
+        let replica = Arc::new(self.replica(&log, &host));
+        let Self { store, clock, incarnation, outbox, lease, meeting, .. } = self;
+        let member = incarnation.member().0;
         let (port, identity, address, timing, info) =
             identify(meeting, member, store.owner.cluster);
         let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
@@ -298,6 +302,7 @@ impl Opened {
             shortages: Default::default(),
             intake: Mutex::default(),
             complaints: Mutex::default(),
+            snapshots_under_way: Arc::default(),
             known: Default::default(),
             identity,
             raft,

@@ -210,7 +210,9 @@ impl Members {
                     said.clear();
                     (backoff, id) = (Backoff::new(), Some(dialled.member));
                     let record = Record { round_trip: *round_trip.lock(), shunned_until };
-                    if let TrunkEnd::Silent = self.serve(member, address, (dialled, record), changes).await {
+                    if let TrunkEnd::Silent =
+                        self.serve(member, address, (dialled, record), changes).await
+                    {
                         shunned_until = since_boot() + SHUNNED_FOR;
                     }
                     hint = self.hint(id);

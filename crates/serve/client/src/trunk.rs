@@ -129,7 +129,9 @@ impl Trunk {
 
     /// Whether a session is better carried by another.
     pub(super) fn is_in_trouble(&self) -> bool {
-        self.is_silent() || self.is_refusing.load(Ordering::Relaxed) || since_boot() < self.record.shunned_until
+        self.is_silent()
+            || self.is_refusing.load(Ordering::Relaxed)
+            || since_boot() < self.record.shunned_until
     }
 
     /// Counts a round of the client's watch. Returns how many there were before.

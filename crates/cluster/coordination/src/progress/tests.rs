@@ -9,6 +9,9 @@ const IDLE: Sample = Sample {
     synced: 7,
     last: 7,
     committed: 7,
+    furthest: 7,
+    caught_up: 0,
+    sends_snapshot: false,
     renewals: 0,
     ops_done: 0,
     has_ops: false,
@@ -24,7 +27,7 @@ const FOLLOWING: Sample = Sample { role: Role::Follower, ..IDLE };
 /// A member whose last commit has taken `commit_millis`.
 fn member(timing: &Timing, commit_millis: u64) -> Progress {
     let (mut progress, before) =
-        (Progress::new(timing), Sample { synced: 6, committed: 6, ..IDLE });
+        (Progress::new(timing), Sample { synced: 6, committed: 6, furthest: 6, ..IDLE });
     progress.judge(1, &before);
     progress.judge(1 + commit_millis / 20, &before);
     progress.judge(200, &IDLE);
@@ -54,7 +57,8 @@ fn an_idle_member_stays_well() {
 
 #[test]
 fn a_disk_is_slow_only_beside_members_that_are_clearly_faster() {
-    let (together, behind) = (Sample { last: 8, ..IDLE }, Sample { last: 8, committed: 8, ..IDLE });
+    let (together, behind) =
+        (Sample { last: 8, ..IDLE }, Sample { last: 8, committed: 8, furthest: 8, ..IDLE });
     assert_eq!(fast_and_slow(together, |it| it.disk == DiskHealth::Slow), [None; 2]);
     assert_eq!(fast_and_slow(behind, |it| it.disk == DiskHealth::Slow), [Some(300), None]);
     let backed_up = Sample { is_backed_up: true, ..behind };
@@ -77,7 +81,7 @@ fn a_disk_that_syncs_nothing_is_hung_and_then_stuck() {
 
 #[test]
 fn only_a_longer_election_timeout_changes_the_limits() {
-    let behind = Sample { last: 8, committed: 8, ..IDLE };
+    let behind = Sample { last: 8, committed: 8, furthest: 8, ..IDLE };
     for (election_max, slow_after) in [(100, 300), (400, 300), (800, 600)] {
         let timing =
             Timing { election_max: Duration::from_millis(election_max), ..Timing::default() };
@@ -124,4 +128,27 @@ fn neither_slow_commits_nor_lost_packets_excuse_missing_renewals() {
     assert!(!progress.judge(249, &lossy).is_neglected);
     assert!(progress.judge(250, &lossy).is_neglected);
     assert!(!progress.judge(251, &Sample { term: 2, ..FOLLOWING }).is_neglected);
+}
+
+#[test]
+fn a_leader_is_slow_beside_one_fast_follower_although_every_commit_waits_for_it() {
+    let mut progress = Progress::new(&Timing::default());
+    let needed = |done| Sample { synced: done, committed: done, last: 8, furthest: 8, ..IDLE };
+    (1..50).for_each(|tick| _ = progress.judge(tick, &needed(7)));
+    assert!(progress.judge(50, &needed(8)).pace.commit > Duration::from_millis(900));
+    let next = Sample { last: 9, furthest: 9, ..needed(8) };
+    assert_eq!(after(progress, next, |it| it.disk == DiskHealth::Slow), Some(300));
+}
+
+#[test]
+fn nobody_blames_a_leader_that_waits_for_a_voter_to_catch_up() {
+    let waiting = Sample { synced: 8, last: 8, has_ops: true, ..IDLE };
+    let snapshot = Sample { sends_snapshot: true, ..waiting };
+    assert_eq!(fast_and_slow(snapshot, |it| it.is_stalled), [None; 2]);
+    let follower = Sample { role: Role::Follower, ..waiting };
+    assert_eq!(fast_and_slow(follower, |it| it.is_neglected), [None; 2]);
+    let mut progress = Progress::new(&Timing::default());
+    let mut judge =
+        |tick: u64| progress.judge(tick, &Sample { caught_up: tick.min(500) / 50, ..waiting });
+    assert_eq!((1..1_000).find(|tick| judge(*tick).is_stalled), Some(500 + ticks(STALLED_AFTER)));
 }

@@ -103,6 +103,8 @@ pub(crate) struct Cluster {
     /// Notified when this member should ask for votes.
     pub(crate) want_campaign: Notify,
     pub(crate) complaints: Mutex<Complaints>,
+    /// Each snapshot that a voter is taking from this member holds a reference.
+    pub(crate) snapshots_under_way: Arc<()>,
     pub(crate) failure_detector: FailureDetector,
     pub(crate) applied_indexes: AppliedIndexes,
     pub(crate) metrics: Mutex<Metrics>,

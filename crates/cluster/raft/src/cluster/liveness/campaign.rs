@@ -115,6 +115,10 @@ impl Cluster {
         asked: &AskedVote,
     ) -> VoteResponse<TypeConfig> {
         let (request, own, last) = (&asked.request, self.log.vote(), self.log.last_id());
+        // A stalled leader names no entry when it looks for its successor.
+        if request.last_log_id.is_some() {
+            self.elections.note_candidate(since_boot());
+        }
         let is_free = !self.leads_a_majority()
             && !self.log.is_saving_vote()
             && !self.elections.refuses_pre_votes(since_boot());

@@ -26,10 +26,11 @@ impl Cluster {
         true
     }
 
-    /// The others must have committed more than this member has synced. Otherwise their disks are no faster.
+    /// The others must have synced more than this member. Otherwise their disks are no faster.
     fn successor_with_faster_disk(&self) -> Option<u64> {
+        let synced = self.log.synced_index();
         let is_outrun = self.standing().disk >= DiskHealth::Slow
-            && self.committed_index() > self.log.synced_index();
+            && (self.committed_index() > synced || self.furthest_of_other_quorum(synced).is_some());
         is_outrun.then(|| Some(self.furthest_follower()?.0))?
     }
 

@@ -1,5 +1,7 @@
 //! Takes the samples by which [`beanpole_coordination::progress`] judges this member.
 
+use std::sync::Arc;
+
 use crate::cluster::Cluster;
 use beanpole_coordination::disk_health::DiskHealth;
 use beanpole_coordination::failure_detector::Liveness;
@@ -44,6 +46,11 @@ impl Cluster {
             synced,
             last: self.log.last_index(),
             committed,
+            furthest: self
+                .furthest_of_other_quorum(synced)
+                .map_or(committed, |it| it.max(committed)),
+            caught_up: self.committed_entries_of_voters(committed),
+            sends_snapshot: Arc::strong_count(&self.snapshots_under_way) > 1,
             renewals: self.elections.renewals(),
             ops_done: flow.steps,
             has_ops: flow.is_awaited,
@@ -53,6 +60,27 @@ impl Cluster {
             holds_entries: intake != Capacity::Ready || self.lease.receives_snapshot(),
             waits_for_space: self.log.waits_for_room() || intake == Capacity::Lacking,
         }
+    }
+
+    /// The last entry that a follower has synced, if that is after `synced` and the live followers are a quorum.
+    pub(super) fn furthest_of_other_quorum(&self, synced: u64) -> Option<u64> {
+        let (_, furthest) = self.furthest_follower().filter(|(_, index)| *index > synced)?;
+        let (roster, tick) = (self.roster(), self.lease.tick());
+        let mut others = roster.all_voters();
+        others.retain(|it| *it != self.member() && self.liveness(*it, tick) == Liveness::Alive);
+        roster.is_quorum(&others).then_some(furthest)
+    }
+
+    fn committed_entries_of_voters(&self, committed: u64) -> u64 {
+        self.with_metrics(|metrics| {
+            let matched = |voter| Some(metrics.replication.as_ref()?.get(&voter)?.as_ref()?.index);
+            metrics
+                .membership_config
+                .voter_ids()
+                .filter_map(matched)
+                .map(|it| it.min(committed))
+                .sum()
+        })
     }
 
     fn role(&self) -> Role {

@@ -146,10 +146,12 @@ async fn answer_vote(cluster: &Cluster, peer: Peer, frame: Frame) -> (u8, Vec<u8
         return cluster.reject_clone(peer, &frame);
     }
     let complains = frame.kind == kind::HEARTBEAT && cluster.standing().is_neglected;
-    answered(
-        if complains { kind::NEGLECTED } else { frame.kind },
-        vote(cluster, peer, &frame).await,
-    )
+    let kind = match complains {
+        true if cluster.elections.hears_candidate(since_boot()) => kind::NEGLECTED_AND_ASKED,
+        true => kind::NEGLECTED,
+        false => frame.kind,
+    };
+    answered(kind, vote(cluster, peer, &frame).await)
 }
 
 async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {

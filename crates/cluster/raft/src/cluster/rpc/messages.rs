@@ -63,6 +63,8 @@ pub(in crate::cluster) mod kind {
     /// The response to a `HEARTBEAT` from a follower that its leader neglects. The body is the usual one, and a leader of
     /// 0.7.0 takes it as that.
     pub(crate) const NEGLECTED: u8 = 27;
+    /// The same from a follower that another member asks for votes.
+    pub(crate) const NEGLECTED_AND_ASKED: u8 = 28;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }

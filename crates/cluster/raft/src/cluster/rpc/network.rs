@@ -137,16 +137,22 @@ impl MemberClient {
         answer.ok_or_else(|| unreachable(io::Error::from(io::ErrorKind::NotConnected)))
     }
 
-    /// A member whose pings arrive, but not its `answer` to a heartbeat, cannot complain itself. It counts as if it had.
-    fn note_complaint(&self, answer: Option<&Frame>, sent_at: Duration) {
+    /// Notes the complaint in the `answer` to a heartbeat, and those of the members that cannot send one: the target, if only
+    /// its pings arrive, and the silent ones, if the target hears a member ask for votes.
+    fn note_complaints(&self, answer: Option<&Frame>, sent_at: Duration) {
         let Some(cluster) = self.network.cluster() else { return };
-        let now = since_boot();
-        let is_link_lost = || {
-            now >= sent_at + cluster.timing.link_silence_max()
-                && cluster.liveness(self.target, cluster.lease.tick()) == Liveness::Alive
-        };
-        if answer.map_or_else(is_link_lost, |it| it.kind == kind::NEGLECTED) {
-            cluster.complaints.lock().note(self.target, now);
+        let (now, tick) = (since_boot(), cluster.lease.tick());
+        let is_alive = |member: u64| cluster.liveness(member, tick) == Liveness::Alive;
+        let is_overdue = now >= sent_at + cluster.timing.link_silence_max();
+        let note = |member: u64| cluster.complaints.lock().note(member, now);
+        match answer.map(|it| it.kind) {
+            None if is_overdue && is_alive(self.target) => note(self.target),
+            Some(kind::NEGLECTED) => note(self.target),
+            Some(kind::NEGLECTED_AND_ASKED) => {
+                let others = cluster.others().into_iter().map(|(member, _)| member);
+                others.filter(|it| *it == self.target || !is_alive(*it)).for_each(note);
+            }
+            _ => {}
         }
     }
 
@@ -171,7 +177,7 @@ impl MemberClient {
         let body = messages::bytes(&Heartbeat { renewal: self.renewal.take(), append: &append });
         let sent_at = since_boot();
         let frame = self.call(kind::HEARTBEAT, body, Duration::ZERO).await;
-        self.note_complaint(frame.as_ref().ok(), sent_at);
+        self.note_complaints(frame.as_ref().ok(), sent_at);
         let frame = frame?;
         let answer: HeartbeatAnswer = messages::read(&frame.body).map_err(failed)?;
         if let (Some(ping), Some(cluster)) = (answer.ping, self.network.cluster()) {
@@ -280,7 +286,18 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let vote = encoding::plain_vote(&vote);
         let (reader, writer) = link.split();
         let throttle = Throttle::new(self.network.log.clone());
-        let mut link = SnapshotLink { reader, writer, throttle, asked: 0, answered: 0 };
+        let cluster =
+            self.network.cluster().filter(|it| it.roster().all_voters().contains(&self.target));
+        let snapshots = cluster.map(|it| Arc::downgrade(&it.snapshots_under_way));
+        let mut link = SnapshotLink {
+            reader,
+            writer,
+            throttle,
+            asked: 0,
+            answered: 0,
+            snapshots,
+            under_way: None,
+        };
         let answer = snapshot::send(&source, vote, &mut link, cancel).await;
         let vote = answer.map_err(|error| {
             tracing::warn!(member = self.target, %error, "snapshot transfer failed");
@@ -313,6 +330,10 @@ struct SnapshotLink {
     /// The ids of the last request and of the last response.
     asked: u64,
     answered: u64,
+    /// It is set if the receiver is a voter.
+    snapshots: Option<Weak<()>>,
+    /// It is taken when the receiver has answered more than the offer, which passes even if no data can.
+    under_way: Option<Arc<()>>,
 }
 
 impl Call for SnapshotLink {
@@ -331,6 +352,9 @@ impl Call for SnapshotLink {
         if frame.id != self.answered {
             let (asked, answered) = (self.answered, frame.id);
             return Err(io::Error::other(LinkError::Misanswered { asked, answered }).into());
+        }
+        if self.answered > 1 {
+            self.under_way = self.snapshots.as_ref().and_then(Weak::upgrade);
         }
         Ok(frame.body)
     }

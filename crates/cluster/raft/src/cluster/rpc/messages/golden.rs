@@ -212,6 +212,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("timer room", kind::TIMER_ROOM),
         ("lean checkpoint", kind::LEAN_CHECKPOINT),
         ("neglected", kind::NEGLECTED),
+        ("neglected and asked", kind::NEGLECTED_AND_ASKED),
     ];
     golden::check(
         "crates/cluster/raft/src/golden/kinds.txt",
