@@ -169,7 +169,8 @@ impl Cluster {
             // A single server may defer fsyncs. Complete them before there is another member to
             // replicate to.
             self.log.sync_all().await.map_err(Refusal::of_log)?;
-            loop {
+            // A change that cannot be committed would block every other one, so none is begun without a quorum.
+            while self.leads_a_majority() {
                 match self.try_write(&change).await {
                     Ok(()) => return Ok(()),
                     Err(error) if is_too_early(&error) => tokio::time::sleep(POLL).await,
@@ -182,6 +183,7 @@ impl Cluster {
                     Err(error) => return Err(Refusal::of_log(error)),
                 }
             }
+            Err(Refusal::Moved)
         };
         let written = tokio::time::timeout(self.change_limit(), written).await;
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
