@@ -194,6 +194,8 @@ pub fn all() -> Vec<Scenario> {
             a_follower_with_a_hung_disk_soon_gets_no_jobs,
             a_leader_whose_disk_fills_stays_in_its_memory,
             a_full_member_catches_up_within_its_files,
+            a_new_leader_catches_up_the_full_member_that_it_needs,
+            a_neglected_and_a_restarted_follower_elect_a_leader,
             a_thawed_agent_repeats_a_reserve_whose_job_is_gone;
         silence:
             a_silent_agent_keeps_its_jobs_until_their_ttr,

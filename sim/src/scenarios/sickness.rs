@@ -197,6 +197,30 @@ pub(super) async fn a_full_member_catches_up_within_its_files() -> Result<()> {
     burst::finish(&cluster, &remaining, Bounds::under(&strain).recovery).await
 }
 
+/// The member has missed a burst that is larger than its log, so it has to apply entries before this leader commits any.
+pub(super) async fn a_new_leader_catches_up_the_full_member_that_it_needs() -> Result<()> {
+    let cluster = with_agent(Setup { hot_bytes_max: None, ..Setup::of(3) }).await?;
+    let (sickness, strain) = (Sickness::of(&cluster), slow_disks(&cluster, pick(&[2, 200])));
+    let (leader, limit) = (cluster.leader().await?, Bounds::under(&strain).recovery);
+    let full = (pick(&cluster.others(leader)), Ailment::FullDisk);
+    sickness.set(&strain, &[full, (full.0, Ailment::Cut(Ways::All))]);
+    let remaining = burst::work_off(&cluster, limit).await?;
+    sickness.set(&strain, &[full, (leader, Ailment::Down(Ending::PowerLoss))]);
+    burst::finish(&cluster, &remaining, limit).await
+}
+
+/// The restarted follower cannot reach the leader, so only the other one can complain.
+pub(super) async fn a_neglected_and_a_restarted_follower_elect_a_leader() -> Result<()> {
+    let cluster = with_agent(Setup::of(3)).await?;
+    let (sickness, strain) = (Sickness::of(&cluster), Strain::none(&cluster));
+    let leader = cluster.leader().await?;
+    let restarted = pick(&cluster.others(leader));
+    sickness.set(&strain, &[(restarted, Ailment::Down(Ending::Kill))]);
+    let ailments = [Ailment::NoNewConnections(Ways::All), Ailment::NoLargePackets(Ways::All)];
+    sickness.set(&strain, &ailments.map(|ailment| (leader, ailment)));
+    expect_service(&cluster, &cluster.others(leader), Bounds::under(&strain)).await
+}
+
 /// After the longer freeze, the session of the worker has lapsed too.
 pub(super) async fn a_thawed_agent_repeats_a_reserve_whose_job_is_gone() -> Result<()> {
     let cluster = with_agent(Setup::of(3)).await?;

@@ -270,15 +270,12 @@ impl Opened {
         let raft = Raft::new(member, config(&timing)?, network.clone(), log.clone(), machine);
         let raft = raft.await.map_err(failed)?;
         begin(&raft, member, address.as_deref()).await.inspect_err(|_| store.undo_start())?;
+        let elections =
+            Elections::new(&timing, log.term(), log.follows_another(member), since_boot());
         let cluster = Arc::new(Cluster {
             inbox: Arc::default(),
             leadership: Leadership::default(),
-            elections: Elections::new(
-                &timing,
-                log.term(),
-                log.follows_another(member),
-                since_boot(),
-            ),
+            elections,
             want_campaign: Notify::new(),
             failure_detector: FailureDetector::new(&timing),
             applied_indexes: AppliedIndexes::default(),

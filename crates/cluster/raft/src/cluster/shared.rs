@@ -17,7 +17,7 @@ use super::super::replica::Replica;
 use super::super::roles::Roles;
 use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
-use super::super::types::{Metrics, TypeConfig, leading};
+use super::super::types::{LogId, Metrics, TypeConfig, leading};
 use super::delegate::Delegate;
 use super::known_findings::KnownFindings;
 use super::repair_state::RepairState;
@@ -221,7 +221,12 @@ impl Cluster {
 
     /// The last entry that the cluster is known to have committed. This member may lack it.
     pub(super) fn committed_index(&self) -> u64 {
-        self.with_metrics(|metrics| metrics.cluster_committed.map_or(0, |it| it.index))
+        self.last_committed().map_or(0, |it| it.index)
+    }
+
+    /// openraft forgets the cluster's commit index in each new term, until the leader has committed an entry of its own.
+    pub(super) fn last_committed(&self) -> Option<LogId> {
+        self.with_metrics(|metrics| metrics.cluster_committed.max(metrics.local_committed))
     }
 
     pub(crate) fn standing(&self) -> Standing {

@@ -235,6 +235,13 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 Some(halves) => halves,
                 None => self.dial(Purpose::Append).await.map_err(unreachable)?.split(),
             };
+            // A new leader may need this member for its first commit. Unless the member can apply the earlier entries
+            // meanwhile, it makes no checkpoint, and its log may not have the space for all of them.
+            let committed = self.network.cluster().and_then(|it| it.last_committed());
+            let input = input.map(move |request| AppendEntriesRequest {
+                leader_commit: request.leader_commit.max(committed),
+                ..request
+            });
             let appends = AppendStream {
                 member: self.target,
                 input,
