@@ -196,8 +196,10 @@ impl Elections {
     pub fn campaign(&self, nearest_quorum: Duration, now: Duration) -> Option<Duration> {
         let state = self.state.lock();
         let free_for = now.saturating_sub(state.free_since?);
+        // The last heartbeat may have reached only the nearer member, which then defends its leader for a beat longer.
+        let missed_beat = if nearest_quorum >= TICK { self.timing.beat() } else { Duration::ZERO };
         let is_late_enough =
-            free_for + TICK > nearest_quorum * 2 || planted::is(Bug::FarMemberPrompt);
+            free_for + TICK > nearest_quorum * 2 + missed_beat || planted::is(Bug::FarMemberPrompt);
         let is_due = is_late_enough && now >= state.patient_until && !self.defends(&state, now);
         is_due.then_some(if free_for < EAGER_FOR { TICK } else { RETRY_RARELY })
     }

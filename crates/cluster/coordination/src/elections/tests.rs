@@ -68,10 +68,10 @@ fn a_member_that_delays_its_leader_does_not_ask() {
 }
 
 #[test]
-fn a_far_member_asks_two_round_trips_late() {
+fn a_far_member_asks_two_round_trips_and_a_beat_late() {
     let beat = (in_term(1), Standing::default());
     assert_eq!(asks_at(&follower(), 1_000, beat, Duration::from_micros(300)), Some(1_400));
-    assert_eq!(asks_at(&follower(), 1_000, beat, at(100)), Some(1_600));
+    assert_eq!(asks_at(&follower(), 1_000, beat, at(100)), Some(1_700));
 }
 
 #[test]
